@@ -11,7 +11,7 @@ use operations::status::Status;
 use operations::survey::{Facts, Missing, Survey};
 use operations::words::some;
 use wire::error_code::ErrorCode;
-use wire::msg::describe_facts::{ClusterFacts, DescribeFactsRequest, ReplicaFacts, section};
+use wire::msg::describe_facts::{ClusterFacts, DescribeFactsRequest, section};
 
 use crate::cache::lock;
 use crate::traffic::Traffic;
@@ -101,12 +101,6 @@ impl Snapshot {
         self.status.is_some() && self.survey.facts(node).is_none()
     }
 
-    /// A partition as its leader reports it.
-    pub(super) fn leader_replica(&self, topic: &str, index: i32) -> Option<&ReplicaFacts> {
-        let leader = self.survey.partition(topic, index)?.leader;
-        self.survey.facts(leader)?.replica(topic, index)
-    }
-
     /// Sends one more request to each node that serves DescribeFacts and has responded. A node that
     /// does not respond in time gets [`Missing::Silent`].
     pub(super) fn describe_all(
@@ -153,7 +147,7 @@ const SERVERS_MAX: usize = 2;
 
 #[cfg(test)]
 mod tests {
-    use wire::msg::describe_facts::TopicFacts;
+    use wire::msg::describe_facts::{ReplicaFacts, TopicFacts};
 
     use super::*;
 

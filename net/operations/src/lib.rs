@@ -6,6 +6,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`status`] | whether a cluster is well, what the next failure would break, and which node may stop |
+//! | [`lag`] | how far a group is behind |
 //! | [`drain`] | which moves empty a broker, and what ends a drain |
 //! | [`remove`] | whether a node can be removed, and the next step of its removal |
 //! | [`vote`] | who gets the vote of a node that is removed |
@@ -13,6 +14,7 @@
 //! | [`model`] | what the balancer knows of a cluster |
 
 pub mod drain;
+pub mod lag;
 pub mod model;
 pub mod partition;
 pub mod plan;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// A partition of a topic; shown as Kafka shows it, `topic-0`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicPartition {
     pub topic: String,
     pub partition: i32,

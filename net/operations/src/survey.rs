@@ -5,7 +5,7 @@ use std::fmt;
 use cold::{BTreeMap, BTreeSet, Sort as _};
 pub use wire::msg::describe_facts::DescribeFactsResponse as Facts;
 use wire::msg::describe_facts::{
-    ClusterFacts, PartitionFacts, QuorumFacts, RegisteredNode, TopicFacts, section,
+    ClusterFacts, PartitionFacts, QuorumFacts, RegisteredNode, ReplicaFacts, TopicFacts, section,
 };
 
 use crate::partition::TopicPartition;
@@ -86,6 +86,12 @@ impl Survey {
         let topics = &self.cluster.topics;
         let topic = &topics[topics.binary_search_by(|it| it.name.as_str().cmp(topic)).ok()?];
         Some(&topic.partitions[topic.partitions.binary_search_by_key(&index, |it| it.index).ok()?])
+    }
+
+    /// A partition as its leader reports it.
+    pub fn leader_replica(&self, topic: &str, index: i32) -> Option<&ReplicaFacts> {
+        let leader = self.partition(topic, index)?.leader;
+        self.facts(leader)?.replica(topic, index)
     }
 
     /// Where a node is reached from here.

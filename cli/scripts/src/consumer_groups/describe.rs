@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use client::groups::{Group, Groups, Member};
-use client::lag::progress;
+use client::lag::{Progress, progress};
 use client::partitions::in_short;
 use client::reset::is_inactive;
 
@@ -38,7 +38,7 @@ fn offsets(groups: &mut Groups, name: &str, group: &Group, verbose: bool) -> Res
     let rows = progress(groups, name, group)?;
     let widest = |column: fn(&Member) -> usize| group.members.iter().map(column).max().unwrap_or(0);
     let groups_width = name.len().max(15);
-    let topics_width = rows.iter().map(|row| row.at.topic.len()).max().unwrap_or(0).max(15);
+    let topics_width = rows.iter().map(|row| row.lag.at.topic.len()).max().unwrap_or(0).max(15);
     let members_width = widest(|it| it.id.len()).max(15);
     let hosts_width = widest(|it| it.host.len()).max(15);
     let mut lines = Vec::new();
@@ -63,11 +63,10 @@ fn offsets(groups: &mut Groups, name: &str, group: &Group, verbose: bool) -> Res
         "CLIENT-ID",
     ];
     line(head, "GROUP");
-    for row in rows {
+    for Progress { lag: row, leader_epoch, .. } in rows {
         let member = row.member.and_then(|index| group.members.get(index));
-        let epoch = row.committed.map(|(_, epoch)| epoch).filter(|epoch| *epoch >= 0);
         let [epoch, offset, end, lag] =
-            [epoch.map(i64::from), row.committed.map(|(offset, _)| offset), row.end, row.lag()]
+            [leader_epoch.map(i64::from), row.offset, row.end, row.signed()]
                 .map(|value| value.map_or("-".to_owned(), |value| value.to_string()));
         let of = |part: fn(&Member) -> &String| member.map_or("-", |member| part(member));
         let partition = row.at.partition.to_string();

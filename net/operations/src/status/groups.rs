@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use cold::Sort as _;
-use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts, POSITIONS_MAX, Position};
+use wire::msg::describe_facts::{GroupFacts, MemberFacts, POSITIONS_MAX, Position};
 
 use super::{Level, Problem};
-use crate::partition::TopicPartition;
+use crate::lag::{self, Lag, PartitionLag};
 use crate::survey::{Ages, Survey};
 use crate::words::{quoted, some, span};
 
@@ -30,12 +30,12 @@ pub(super) struct GroupLag {
 /// A group's commits with the leaders' side of them.
 struct Behind<'a> {
     group: &'a GroupFacts,
-    /// The commits that lag, each with its lag and leader, the furthest behind first.
-    lagging: Vec<(i64, &'a CommitFacts, i32)>,
+    /// The partitions that are furthest behind.
+    lagging: Vec<PartitionLag>,
     records: i64,
     unknown: usize,
     /// The records per second that its partitions get.
-    produced: f64,
+    produced: Option<f64>,
 }
 
 fn behind(survey: &Survey) -> Vec<Behind<'_>> {
@@ -46,32 +46,11 @@ fn behind(survey: &Survey) -> Vec<Behind<'_>> {
 }
 
 fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
-    let mut behind = Behind { group, lagging: Vec::new(), records: 0, unknown: 0, produced: 0.0 };
-    for commit in group.commits.iter().filter(|it| it.offset >= 0 || it.member >= 0) {
-        let Some(partition) = survey.partition(&commit.topic, commit.partition) else { continue };
-        let led = survey.facts(partition.leader);
-        let led = led.and_then(|facts| facts.replica(&commit.topic, commit.partition));
-        let Some(led) = led.filter(|it| it.high_watermark >= 0) else {
-            behind.unknown += 1;
-            continue;
-        };
-        if commit.offset < 0 {
-            behind.unknown += usize::from(led.high_watermark > led.log_start.max(0));
-            continue;
-        }
-        let backlog = survey.backlogs.get(&group.name).and_then(|backlogs| {
-            backlogs.get(&TopicPartition::new(&*commit.topic, commit.partition)).copied()
-        });
-        let lag = backlog.unwrap_or(led.high_watermark - commit.offset);
-        behind.produced += led.records_in_per_s;
-        if lag > 0 {
-            behind.records = behind.records.saturating_add(lag);
-            behind.lagging.push((lag, commit, partition.leader));
-        }
-    }
-    behind.lagging.cold_sort_by_key(|(lag, ..)| Reverse(*lag));
-    behind.lagging.truncate(PARTITIONS_TIMED);
-    behind
+    let partitions = lag::of_group(survey, group);
+    let Lag { records, unknown, .. } = Lag::of(&partitions);
+    let lagging = lag::furthest(&partitions, PARTITIONS_TIMED).into_iter().cloned().collect();
+    let produced = lag::produced(survey, &partitions);
+    Behind { group, lagging, records: records.unwrap_or(0), unknown, produced }
 }
 
 /// The offsets whose ages are needed, each with its leader's address: those of the groups that are shown,
@@ -82,25 +61,23 @@ pub fn positions(survey: &Survey) -> Vec<(String, Position)> {
     };
     let timed = behind(survey).into_iter().enumerate().filter(is_timed);
     let lagging = timed.flat_map(|(_, it)| it.lagging).take(POSITIONS_MAX);
-    let positions = lagging.filter_map(|(_, commit, leader)| {
-        let CommitFacts { topic, partition, offset, .. } = commit.clone();
-        Some((survey.address(leader)?, Position { topic, partition, offset }))
-    });
-    positions.collect()
+    let leader =
+        |it: &PartitionLag| survey.partition(&it.at.topic, it.at.partition).map(|it| it.leader);
+    lagging.filter_map(|it| Some((survey.address(leader(&it)?)?, it.position()?))).collect()
 }
 
 /// All groups, the furthest behind first.
 pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
-    let age = |it: &CommitFacts| ages.get(&(it.topic.clone(), it.partition, it.offset)).copied();
     let lags = behind(survey).into_iter().map(|it| {
-        let oldest = |member: Option<i32>| {
-            let commits = it.lagging.iter().map(|(_, commit, _)| *commit);
-            commits.filter(|it| member.is_none_or(|own| own == it.member)).filter_map(age).max()
+        let oldest = |member: Option<usize>| {
+            let own = it.lagging.iter().filter(|it| member.is_none() || it.member == member);
+            own.filter_map(|it| it.age_in(ages)).max()
         };
-        let stalled = (0..).zip(&it.group.members).filter_map(|(index, member)| {
+        let stalled = it.group.members.iter().enumerate().filter_map(|(index, member)| {
             let (what, ms) = stall(member, oldest(Some(index)))?;
             Some(format!("{} at {} (last {what} {} ago)", member.client_id, member.host, span(ms)))
         });
+        let trend = it.produced.and_then(|produced| trend(produced, it.group.records_per_s));
         GroupLag {
             name: it.group.name.clone(),
             state: it.group.state.clone(),
@@ -108,8 +85,7 @@ pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
             records: it.records,
             unknown: it.unknown,
             age_ms: oldest(None),
-            trend: trend(it.produced, it.group.records_per_s)
-                .filter(|trend| is_credible(trend, !it.group.members.is_empty())),
+            trend: trend.filter(|trend| is_credible(trend, !it.group.members.is_empty())),
             stalled: stalled.collect(),
         }
     });

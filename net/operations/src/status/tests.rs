@@ -613,6 +613,19 @@ fn neither_a_missing_commit_nor_a_reset_counts_as_progress() {
 }
 
 #[test]
+fn a_lag_has_no_trend_while_a_leader_is_silent() {
+    let mut survey = healthy();
+    led(&mut survey, ReplicaFacts { high_watermark: -1, ..Default::default() });
+    facts_of(&mut survey, 2).groups.push(GroupFacts {
+        records_per_s: 50.0,
+        members: vec![MemberFacts::default()],
+        commits: vec![CommitFacts { topic: "orders".into(), partition: 0, offset: 4, member: 0 }],
+        ..GroupFacts::default()
+    });
+    assert_eq!(judge(&survey).groups.first().map(|it| (it.unknown, it.trend)), Some((1, None)));
+}
+
+#[test]
 fn a_stalled_group_is_found_behind_busier_ones() {
     let mut survey = healthy();
     led(&mut survey, ReplicaFacts { high_watermark: 900, ..Default::default() });

@@ -16,6 +16,7 @@ use engine::batch::BatchHeader;
 use engine::ids::{Offset, PartitionId};
 use futures_util::future::join;
 use futures_util::{StreamExt, stream};
+use operations::lag::unread;
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
@@ -163,15 +164,12 @@ fn sum(progress: &Progress<'_>, ends: &Ends, ages: &Ages, now_ms: i64) -> Lag {
     let (group, topic) = (progress.pair.group.clone(), progress.pair.topic.clone());
     let mut lag = Lag { group, topic, unknown: progress.unknown as i64, ..Lag::default() };
     for Position { key, offset, finished } in &progress.positions {
-        if *offset < 0 {
-            lag.unknown += i64::from(ends.get(key) != Some(&0));
-            continue;
-        }
-        let records = ends.get(key).map(|end| (end - offset).saturating_sub(*finished).max(0));
+        let done = (*offset >= 0).then(|| offset.saturating_add(*finished));
+        let records = ends.get(key).and_then(|end| unread(done, 0..*end));
         lag.records = lag.records.saturating_add(records.unwrap_or(0));
         lag.unknown += i64::from(records.is_none());
         // Kafka's leaders store a start offset that is followed by finished records.
-        if records != Some(0) {
+        if done.is_some() && records != Some(0) {
             let age_ms = ages.timelines.get(key).map_or(0, |it| it.age_ms(*offset, now_ms));
             lag.seconds = lag.seconds.max(age_ms / 1000);
         }

@@ -8,11 +8,10 @@ use client::cluster::Cluster;
 use client::facts;
 use client::gaps::Gaps;
 use client::groups::{self, Group, Groups};
-use client::lag::{Progress, progress};
+use client::lag::progress;
 use client::partitions::in_short;
-use cold::BTreeMap;
+use operations::lag::{Lag, PartitionLag};
 use operations::words::printable;
-use wire::msg::describe_facts::Position;
 
 use super::or_dash;
 use crate::cmd::table::print;
@@ -27,34 +26,28 @@ pub(super) fn known_progress(
     groups: &mut Groups,
     name: &str,
     gaps: &mut Gaps,
-) -> Option<(Group, Vec<Progress>)> {
+) -> Option<(Group, Vec<PartitionLag>)> {
     let group = gaps.keep(groups.describe_any(name))?;
     let rows = gaps.keep(progress(groups, name, &group)).unwrap_or_default();
-    let unknown: Vec<_> = rows.iter().filter(|it| it.is_offline).map(|it| it.at.clone()).collect();
+    let unknown: Vec<_> =
+        rows.iter().filter(|it| it.is_offline).map(|it| it.lag.at.clone()).collect();
     if !unknown.is_empty() {
         let unknown = in_short(&unknown);
         gaps.add(format!("group {name}: no leader gave the end of {unknown}; see odradek status"));
     }
-    Some((group, rows))
+    Some((group, rows.into_iter().map(|it| it.lag).collect()))
 }
 
-/// For each row, the age in seconds of the oldest record that the group has not committed. Only
-/// leaders that serve DescribeFacts can tell.
-pub(super) fn seconds(cluster: &mut Cluster, rows: &[&Progress]) -> Vec<Option<i64>> {
-    let lagging = || rows.iter().filter(|it| it.lag().is_some_and(|lag| lag > 0));
+/// Adds the age of the oldest unread record. Only leaders that serve DescribeFacts can tell.
+pub(super) fn add_ages(cluster: &mut Cluster, rows: Vec<&mut PartitionLag>) {
     let topics = cluster.topics().unwrap_or_default();
-    let wanted = lagging().filter_map(|row| {
-        let topic = &topics[topics.binary_search_by(|it| it.name.cmp(&row.at.topic)).ok()?];
-        let address = cluster.address(topic.partition(row.at.partition)?.leader)?.to_owned();
-        let (topic, partition) = (row.at.topic.clone(), row.at.partition);
-        Some((address, Position { topic, partition, offset: row.committed?.0 }))
+    let wanted = rows.iter().filter_map(|row| {
+        let at = row.position()?;
+        let topic = &topics[topics.binary_search_by(|it| it.name.cmp(&at.topic)).ok()?];
+        Some((cluster.address(topic.partition(at.partition)?.leader)?.to_owned(), at))
     });
     let ages = facts::ages(cluster.access(), wanted.collect(), AGES_TIMEOUT);
-    let age = |row: &&Progress| match row.lag()? {
-        ..=0 => Some(0),
-        _ => Some(ages.get(&(row.at.topic.clone(), row.at.partition, row.committed?.0))? / 1000),
-    };
-    rows.iter().map(age).collect()
+    rows.into_iter().for_each(|row| row.age_ms = row.age_in(&ages));
 }
 
 /// `odradek group lag`.
@@ -67,31 +60,30 @@ pub(super) fn run(groups: &mut Groups, names: Vec<String>, with_seconds: bool) -
             listed.into_iter().map(|it| it.group).collect()
         }
     };
-    let mut all = Vec::new();
-    for (place, name) in names.iter().enumerate() {
-        let rows = known_progress(groups, name, &mut gaps).map(|(_, rows)| rows);
-        all.extend(rows.into_iter().flatten().map(|row| (place, row)));
+    let mut all: Vec<(&str, Vec<PartitionLag>)> = Vec::new();
+    for name in &names {
+        all.extend(known_progress(groups, name, &mut gaps).map(|(_, rows)| (name.as_str(), rows)));
     }
-    let ages = match with_seconds {
-        true => seconds(groups.cluster(), &all.iter().map(|(_, row)| row).collect::<Vec<_>>()),
-        false => vec![None; all.len()],
-    };
-    let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for ((place, row), age) in all.iter().zip(ages) {
-        topics.entry((*place, &row.at.topic)).or_default().push((row.lag(), age));
+    if with_seconds {
+        add_ages(groups.cluster(), all.iter_mut().flat_map(|it| &mut it.1).collect());
     }
+    let topics = all.iter().flat_map(|(name, rows)| {
+        rows.chunk_by(|a, b| a.at.topic == b.at.topic).map(move |partitions| (*name, partitions))
+    });
     let head = ["GROUP", "TOPIC", "PARTITIONS", "UNKNOWN", "LAG", "SECONDS"];
     let head = &head[..head.len() - usize::from(!with_seconds)];
-    let rows = topics.into_iter().map(|((place, topic), partitions)| {
-        let known = || partitions.iter().filter_map(|(lag, age)| Some(((*lag)?, *age)));
-        let ages: Option<Vec<i64>> = known().map(|(_, age)| age).collect();
+    let rows = topics.map(|(name, partitions)| {
+        let lag = Lag::of(partitions);
+        // The table cannot mark an age that may be too low, so it shows none.
+        let known = partitions.iter().filter(|it| it.signed().is_some());
+        let ages: Option<Vec<i64>> = known.map(|it| it.age_ms).collect();
         let cells = [
-            printable(&names[place]),
-            topic.clone(),
+            printable(name),
+            partitions[0].at.topic.clone(),
             partitions.len().to_string(),
-            (partitions.len() - known().count()).to_string(),
-            known().map(|(lag, _)| lag).sum::<i64>().to_string(),
-            or_dash(ages.and_then(|ages| ages.into_iter().max())),
+            lag.unknown.to_string(),
+            lag.records.unwrap_or(0).to_string(),
+            or_dash(ages.and_then(|ages| ages.into_iter().max()).map(|ms| ms / 1000)),
         ];
         cells[..head.len()].to_vec()
     });

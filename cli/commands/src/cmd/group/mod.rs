@@ -72,15 +72,14 @@ fn list(groups: &mut Groups, states: &[String], kinds: &[String]) -> Result<()> 
 }
 
 fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps) {
-    let Some((group, rows)) = lag::known_progress(groups, name, gaps) else { return };
+    let Some((group, mut rows)) = lag::known_progress(groups, name, gaps) else { return };
     summarize(name, &group);
-    let ages = match with_seconds {
-        true => lag::seconds(groups.cluster(), &rows.iter().collect::<Vec<_>>()),
-        false => vec![None; rows.len()],
-    };
+    if with_seconds {
+        lag::add_ages(groups.cluster(), rows.iter_mut().collect());
+    }
     let head = ["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST", "SECONDS"];
     let head = &head[..head.len() - usize::from(!with_seconds)];
-    let rows = rows.into_iter().zip(ages).map(|(row, age)| {
+    let rows = rows.into_iter().map(|row| {
         let member = row.member.and_then(|index| group.members.get(index));
         let readers = group.members.iter().filter(|it| it.has.binary_search(&row.at).is_ok());
         let (reader, host) = match member {
@@ -91,12 +90,12 @@ fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps
         let cells = [
             row.at.topic.clone(),
             row.at.partition.to_string(),
-            or_dash(row.committed.map(|(offset, _)| offset)),
+            or_dash(row.offset),
             or_dash(row.end),
-            or_dash(row.lag()),
+            or_dash(row.signed()),
             reader.to_owned(),
             host.to_owned(),
-            or_dash(age),
+            or_dash(row.signed().and(row.age_ms).map(|ms| ms / 1000)),
         ];
         cells[..head.len()].to_vec()
     });

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use cold::BTreeMap;
+use operations::lag::Lag;
 use wire::msg::describe_facts::LagSample;
 
-use super::lags::Lag;
 use crate::cache::lock;
 
 #[derive(Default)]

@@ -1,7 +1,6 @@
 //! All groups with their lag. It comes from the snapshot where the nodes report it, and from Kafka's
 //! own requests elsewhere.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,10 +14,11 @@ use client::offsets::{LATEST, look_up};
 use client::partitions::TopicPartition;
 use client::times::now_ms;
 use cold::{BTreeMap, BTreeSet, Sort as _};
+use operations::lag::{self, Lag, PartitionLag};
 use operations::status::groups::{PARTITIONS_TIMED, is_credible, trend};
 use operations::survey::Survey;
 use operations::words::count;
-use wire::msg::describe_facts::{DescribeFactsRequest, GroupFacts, LagSample, Position, section};
+use wire::msg::describe_facts::{DescribeFactsRequest, GroupFacts, Position, section};
 
 use super::history::History;
 use crate::snapshot::Snapshot;
@@ -42,76 +42,6 @@ pub(super) struct GroupLag {
     pub(super) lag: Lag,
     /// `growing`, `shrinking` or `steady`, with the records per second by which the lag shrinks.
     pub(super) trend: Option<(&'static str, f64)>,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct PartitionLag {
-    pub(super) at: TopicPartition,
-    pub(super) offset: Option<i64>,
-    pub(super) end: Option<i64>,
-    pub(super) records: Option<i64>,
-    /// The age of the oldest unread record.
-    pub(super) age_ms: Option<i64>,
-}
-
-/// The lag in several partitions.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Lag {
-    /// `None` if it is known of no partition.
-    pub(super) records: Option<i64>,
-    /// The partitions that `records` leaves out.
-    pub(super) unknown: usize,
-    /// The highest of the ages that are known.
-    pub(super) age_ms: Option<i64>,
-}
-
-impl Lag {
-    pub(super) fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionLag>) -> Self {
-        let mut lag = Self::default();
-        for it in partitions {
-            match it.records {
-                Some(more) => lag.records = Some(lag.records.unwrap_or(0).saturating_add(more)),
-                None => lag.unknown += 1,
-            }
-            if it.records.is_some_and(|records| records > 0) {
-                lag.age_ms = lag.age_ms.max(it.age_ms);
-            }
-        }
-        if lag.records == Some(0) && lag.unknown == 0 {
-            lag.age_ms = Some(0);
-        }
-        lag
-    }
-
-    pub(super) fn records_cell(self) -> Cell {
-        match self.unknown > 0 && self.records.is_some() {
-            true => cell::count(self.records).note("or more"),
-            false => cell::count(self.records),
-        }
-    }
-
-    pub(super) fn sample(self, time_ms: i64) -> LagSample {
-        LagSample {
-            time_ms,
-            records: self.records.unwrap_or(-1),
-            age_ms: self.age_ms.unwrap_or(-1),
-        }
-    }
-}
-
-impl PartitionLag {
-    /// Without a commit, the lag is known only if the partition has no records.
-    pub(super) fn settle_if_empty(&mut self, snapshot: &Snapshot) {
-        if let (None, Some(end)) = (self.records, self.end) {
-            let led = snapshot.leader_replica(&self.at.topic, self.at.partition);
-            self.records = (end <= led.map_or(0, |it| it.log_start.max(0))).then_some(0);
-        }
-    }
-
-    /// Whether the lag is unknown because the leader has not responded.
-    pub(super) fn lacks_end(&self) -> bool {
-        self.records.is_none() && self.end.is_none()
-    }
 }
 
 impl GroupLag {
@@ -143,7 +73,6 @@ impl Source for Lags {
         let ended = add_ends(snapshot, &access, &mut groups);
         gaps.keep(ended.map_err(|error| error.context("The end offsets are missing")));
         for group in &mut groups {
-            group.partitions.iter_mut().for_each(|it| it.settle_if_empty(snapshot));
             group.lag = Lag::of(&group.partitions);
         }
         groups.cold_sort_by(|a, b| {
@@ -183,6 +112,13 @@ impl Source for Lags {
 
     fn gaps(&self) -> Vec<String> {
         self.gaps.clone()
+    }
+}
+
+pub(super) fn records_cell(lag: Lag) -> Cell {
+    match lag.unknown > 0 && lag.records.is_some() {
+        true => cell::count(lag.records).note("or more"),
+        false => cell::count(lag.records),
     }
 }
 
@@ -265,40 +201,17 @@ pub(super) fn facts_of<'a>(survey: &'a Survey, node: i32, name: &str) -> Option<
 /// A group's lag, as far as the snapshot has the end offsets.
 fn measure(snapshot: &Snapshot, (overview, facts): Found<'_>) -> GroupLag {
     let (Overview { listed, members, starts }, survey) = (overview, &snapshot.survey);
-    let backlogs = survey.backlogs.get(&listed.group);
-    let starts: Option<Vec<_>> = match facts {
-        None => starts.map(|starts| starts.into_iter().collect()),
-        Some(facts) => {
-            let commits =
-                facts.commits.iter().filter(|it| it.offset >= 0 || it.member >= 0).map(|it| {
-                    let at = TopicPartition::new(&*it.topic, it.partition);
-                    let backlog = backlogs.and_then(|backlogs| backlogs.get(&at).copied());
-                    (at, Start { offset: Some(it.offset), backlog })
-                });
-            Some(commits.collect())
-        }
+    let of_start = |(at, Start { offset, backlog }): (TopicPartition, Start)| {
+        let offset = offset.filter(|it| *it >= 0);
+        PartitionLag { at, offset, backlog, ..Default::default() }.surveyed(survey)
     };
-    let (mut partitions, mut produced) = (Vec::new(), Some(0.0));
-    for (at, start) in starts.into_iter().flatten() {
-        let offset = start.offset.filter(|it| *it >= 0);
-        // A share group has no backlog in a partition until it has fetched from it.
-        if offset.is_none() && listed.kind.eq_ignore_ascii_case("share") {
-            continue;
-        }
-        // The topic is deleted, or the user may not describe it.
-        if survey.partition(&at.topic, at.partition).is_none() {
-            continue;
-        }
-        let led = snapshot.leader_replica(&at.topic, at.partition);
-        let led = led.filter(|it| it.high_watermark >= 0);
-        if offset.is_some() {
-            produced = produced.zip(led).map(|(sum, led)| sum + led.records_in_per_s);
-        }
-        let end = led.map(|it| it.high_watermark);
-        let records = start.backlog.or(end.zip(offset).map(|(end, offset)| (end - offset).max(0)));
-        partitions.push(PartitionLag { at, offset, end, records, age_ms: None });
-    }
-    let rates = produced.zip(facts.map(|it| it.records_per_s));
+    let mut partitions = match facts {
+        Some(facts) => lag::of_group(survey, facts),
+        None => starts.into_iter().flatten().filter_map(of_start).collect(),
+    };
+    // A share group has no backlog in a partition until it has fetched from it.
+    partitions.retain(|it| it.offset.is_some() || !listed.kind.eq_ignore_ascii_case("share"));
+    let rates = lag::produced(survey, &partitions).zip(facts.map(|it| it.records_per_s));
     GroupLag {
         name: listed.group,
         kind: listed.kind.to_ascii_lowercase(),
@@ -326,7 +239,6 @@ fn add_ends(snapshot: &Snapshot, access: &Access, groups: &mut [GroupLag]) -> Re
     for it in groups.iter_mut().flat_map(|it| &mut it.partitions) {
         if let Some(Ok(end)) = ends.get(&it.at) {
             it.end = Some(end.offset);
-            it.records = it.records.or(it.offset.map(|offset| (end.offset - offset).max(0)));
         }
     }
     Ok(())
@@ -349,13 +261,7 @@ pub(super) fn add_ages(
     });
     let ages = facts::ages(access, wanted.collect(), AGES_TIMEOUT);
     for it in groups.iter_mut().flat_map(|it| it.iter_mut()) {
-        it.age_ms = match (it.records, it.offset) {
-            (Some(0), _) => Some(0),
-            (Some(_), Some(offset)) => {
-                ages.get(&(it.at.topic.clone(), it.at.partition, offset)).copied()
-            }
-            _ => None,
-        };
+        it.age_ms = it.age_in(&ages);
     }
 }
 
@@ -367,9 +273,7 @@ fn timed<'a>(
 ) -> BTreeSet<(&'a TopicPartition, i64)> {
     let mut ranked = Vec::new();
     for partitions in groups {
-        let mut lagging: Vec<_> = partitions.iter().filter(|it| it.records > Some(0)).collect();
-        lagging.cold_sort_by_key(|it| Reverse(it.records));
-        ranked.extend(lagging.into_iter().take(each).enumerate());
+        ranked.extend(lag::furthest(partitions, each).into_iter().enumerate());
     }
     ranked.cold_sort_by_key(|(rank, _)| *rank);
     let mut timed = BTreeSet::new();
@@ -399,7 +303,7 @@ pub(super) mod tests {
         age_ms: Option<i64>,
     ) -> PartitionLag {
         let at = TopicPartition::new("t", index);
-        PartitionLag { at, offset: Some(0), end: records, records, age_ms }
+        PartitionLag { at, offset: Some(0), end: records, age_ms, ..Default::default() }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use anyhow::Result;
 use maud::html;
 
 use super::history::total;
-use super::lags::Lags;
+use super::lags::{Lags, records_cell};
 use super::{state, trend};
 use crate::request::Request;
 use crate::response::Response;
@@ -23,7 +23,7 @@ pub(crate) fn list(request: &Request<'_>) -> Result<Response> {
         .column("state", "State", |it| state(&it.state))
         .number("members", "Members", |it| cell::maybe(it.members, cell::len))
         .column("topics", "Topics", |it| cell::list(it.topics().map(cell::topic)))
-        .number("lag_records", "Lag", |it| it.lag.records_cell())
+        .number("lag_records", "Lag", |it| records_cell(it.lag))
         .number("unknown_partitions", "", |it| cell::len(it.lag.unknown))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.lag.age_ms))
         .column("trend", "Trend", |it| trend(it.trend.map(|it| it.0)))
@@ -35,7 +35,7 @@ pub(crate) fn list(request: &Request<'_>) -> Result<Response> {
             "There are no groups. One appears when its first consumer joins: " code { (start) }
         });
     let page = Page::new("Groups").live().figures([
-        ("lag_records", "Lag of all groups", all.records_cell()),
+        ("lag_records", "Lag of all groups", records_cell(all)),
         ("lag_ms", "Oldest unread record", cell::duration(all.age_ms)),
         ("growing_groups", "Groups that fall behind", cell::len(growing.count())),
     ]);

@@ -6,11 +6,12 @@ use client::groups::{Group, Kind, Member};
 use client::partitions::{TopicPartition, by_topic};
 use cold::{BTreeMap, Sort as _};
 use maud::html;
+use operations::lag::{Lag, PartitionLag};
 use operations::status::groups::stall;
 use operations::words::{some, span};
 use wire::msg::describe_facts::{GroupFacts, MemberFacts};
 
-use super::lags::{Lag, PartitionLag};
+use super::lags::records_cell;
 use crate::view::{Cell, Table, Tone, cell};
 
 pub(super) struct Row<'a> {
@@ -80,7 +81,7 @@ pub(super) fn table(rows: Vec<Row<'_>>, is_queue: bool) -> Table<'_, Row<'_>> {
         .column("mark", "", |it| cell::maybe(it.mark.as_ref(), |mark| cell::text(mark.0)))
         .column("host", "Host", |it| cell::host(&it.member.host))
         .column("assignment", "Partitions", |it| assignment(&it.member.has))
-        .number("lag_records", unless_queue("Lag"), |it| it.lag.records_cell())
+        .number("lag_records", unless_queue("Lag"), |it| records_cell(it.lag))
         .number("lag_ms", "", |it| cell::duration(it.lag.age_ms))
         .number("commit_age_ms", unless_queue("Since commit"), |it| {
             cell::duration(it.facts.map(|it| it.commit_age_ms))

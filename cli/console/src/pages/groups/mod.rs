@@ -16,11 +16,12 @@ use anyhow::Result;
 use client::groups::Groups;
 use cold::{BTreeMap, Sort as _};
 use maud::html;
+use operations::lag::Lag;
 use wire::msg::describe_facts::LagSample;
 
 pub(super) use self::delete::{delete, delete_offsets};
 use self::history::History;
-use self::lags::{Lag, Lags};
+use self::lags::{Lags, records_cell};
 pub(super) use self::letters::{dead_letters, replay};
 pub(super) use self::list::list;
 pub(super) use self::reset::reset;
@@ -48,7 +49,7 @@ pub(super) fn of_topic(
         .column("name", "Group", |it| cell::group(&it.0))
         .column("type", "Type", |it| cell::text(&it.1))
         .column("state", "State", |it| state(&it.2))
-        .number("lag_records", "Lag", |it| it.3.records_cell())
+        .number("lag_records", "Lag", |it| records_cell(it.3))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.3.age_ms))
         .filtered_by(|it| it.0.clone())
         .empty(html! { "No group has offsets in this topic. Start one with " code { (command) } }))

@@ -12,13 +12,14 @@ use client::times::now_ms;
 use cold::BTreeMap;
 use hyper::StatusCode;
 use maud::html;
+use operations::lag::{Lag, PartitionLag};
 use operations::status::groups::is_credible;
 use operations::survey::Survey;
 use operations::words::some;
 use wire::msg::describe_facts::{DescribeFactsRequest, LagSample, POSITIONS_MAX, section};
 
 use super::history::History;
-use super::lags::{Lag, Lags, PartitionLag, add_ages, facts_of};
+use super::lags::{Lags, add_ages, facts_of, records_cell};
 use super::{below, command, connect, heading, members, offset, state, trend};
 use crate::failure::{not_found, status_of};
 use crate::request::Request;
@@ -40,7 +41,6 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         }
     };
     let survey = &snapshot.survey;
-    partitions.iter_mut().for_each(|it| it.settle_if_empty(&snapshot));
     add_ages(survey, &request.access(), &mut [&mut partitions[..]], POSITIONS_MAX);
     let lag = Lag::of(&partitions);
     explain_unknown(request, &partitions);
@@ -59,7 +59,7 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
     let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
     let course = cached.and_then(|it| it.trend).filter(|it| is_credible(it.0, has_members));
     page = page.figures([
-        ("lag_records", if is_queue { "Backlog" } else { "Lag" }, lag.records_cell()),
+        ("lag_records", if is_queue { "Backlog" } else { "Lag" }, records_cell(lag)),
         ("lag_ms", "Lag in time", cell::duration(lag.age_ms)),
         ("trend", "Trend", trend(course.map(|it| it.0))),
         ("catch_up_ms", "Time to catch up", catch_up(lag, course.filter(|_| has_members))),
@@ -82,7 +82,7 @@ fn explain_unknown(request: &Request<'_>, partitions: &[PartitionLag]) {
     if offline > 0 {
         request.gap(format!("No leader gave the end offset of {offline} of its partitions."));
     }
-    let uncommitted = partitions.iter().filter(|it| it.records.is_none() && !it.lacks_end());
+    let uncommitted = partitions.iter().filter(|it| it.records().is_none() && !it.lacks_end());
     let uncommitted = some(uncommitted.map(|it| &it.at));
     if !uncommitted.is_empty() {
         request.gap(format!(
@@ -119,12 +119,9 @@ fn describe(
         member.has.retain(|at| is_visible(&survey.cluster, survey.is_partial, &at.topic));
     }
     let rows = request.optional("The offsets", progress(&mut groups, name, &group));
-    let rows = rows.into_iter().flatten().map(|row| PartitionLag {
-        offset: row.committed.map(|it| it.0),
-        end: row.end,
-        records: row.lag().map(|lag| lag.max(0)),
-        age_ms: None,
-        at: row.at,
+    let rows = rows.into_iter().flatten().map(|row| {
+        let led = survey.leader_replica(&row.lag.at.topic, row.lag.at.partition);
+        PartitionLag { log_start: led.map_or(0, |it| it.log_start.max(0)), ..row.lag }
     });
     Ok((group, rows.collect()))
 }
@@ -214,7 +211,7 @@ fn partition_table<'a>(
         .number("partition", "Partition", |it| cell::plain(i64::from(it.0.at.partition)))
         .number("offset", start, |it| offset(&it.0.at.topic, it.0.at.partition, it.0.offset))
         .number("end_offset", "End offset", |it| cell::plain(it.0.end))
-        .number("lag_records", lag, |it| cell::count(it.0.records))
+        .number("lag_records", lag, |it| cell::count(it.0.records()))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.0.age_ms))
         .column("client_id", owner, |it| {
             cell::maybe(it.1, |member| {

@@ -58,8 +58,11 @@ pub(super) fn cores<'a>(
             let leader = survey.partition(&own.topic, own.partition).map(|it| it.leader);
             let is_leader = leader == Some(node);
             // A follower writes what producers send to its leader.
-            let led =
-                if is_leader { None } else { snapshot.leader_replica(&own.topic, own.partition) };
+            let led = if is_leader {
+                None
+            } else {
+                snapshot.survey.leader_replica(&own.topic, own.partition)
+            };
             let written = led.unwrap_or(own).bytes_in_per_s.max(0);
             let traffic = is_measured.then(|| written.saturating_add(own.bytes_out_per_s.max(0)));
             let core = Some(own.core).filter(|core| has_cores && (0..count).contains(core));

@@ -72,7 +72,8 @@ pub(crate) fn moves(request: &Request<'_>) -> Result<Response> {
         .column("node", "To node", |it| cell::node(it.broker))
         .column("kind", "Kind", |it| cell::text(it.kind))
         .column("copied_percent", "Copied", |it| {
-            let whole = snapshot.leader_replica(&it.topic, it.partition).map(|it| it.size_bytes);
+            let whole =
+                snapshot.survey.leader_replica(&it.topic, it.partition).map(|it| it.size_bytes);
             cell::maybe(percent(it.bytes_left, whole), |it| Cell::new(it, bar(it)))
         })
         .number("left_bytes", "Left", |it| cell::bytes(it.bytes_left))

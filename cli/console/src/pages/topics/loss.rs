@@ -103,7 +103,7 @@ fn estimate(request: &Request<'_>, name: &str, retention: Retention) -> Result<V
     let young = offsets_at(&mut cluster, &topic, since)?;
     let ends = offsets_at(&mut cluster, &topic, LATEST)?;
     let amounts = topic.partitions.iter().enumerate().map(|(nth, it)| {
-        let replica = snapshot.leader_replica(name, it.index);
+        let replica = snapshot.survey.leader_replica(name, it.index);
         retention.apply([starts[nth], young[nth], ends[nth]], replica)
     });
     Ok(amounts.collect())
@@ -141,7 +141,8 @@ fn figures(amounts: Option<&[Amount]>) -> Page {
 fn remote_bytes(snapshot: &Snapshot, name: &str, is_tiered: bool) -> Option<i64> {
     if is_tiered {
         let topic = snapshot.survey.cluster.topics.iter().find(|it| it.name == name)?;
-        let leaders = topic.partitions.iter().map(|it| snapshot.leader_replica(name, it.index));
+        let leaders =
+            topic.partitions.iter().map(|it| snapshot.survey.leader_replica(name, it.index));
         return leaders.map(|it| it?.tier.as_ref().map(|tier| tier.remote_bytes)).sum();
     }
     let all = snapshot.survey.nodes.values().flatten().flat_map(|it| &it.kept);

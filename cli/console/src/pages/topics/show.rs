@@ -121,7 +121,7 @@ fn rows<'a>(
 ) -> Vec<Row<'a>> {
     let rows = topic.partitions.iter().map(|partition| {
         let figures = Figures::of(snapshot, topic, partition);
-        let replica = snapshot.leader_replica(&topic.name, partition.index);
+        let replica = snapshot.survey.leader_replica(&topic.name, partition.index);
         let rates = figures.bytes_in_per_s.zip(total.bytes_in_per_s);
         Row {
             partition,
