@@ -1,8 +1,5 @@
 //! The web console without a broker: `odradek console`, and that of `odradek dev`.
 
-use std::thread;
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use client::interrupt::Interrupt;
 use commands::args::{ConsoleArgs, DevArgs};
@@ -37,9 +34,7 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
     let settings = Settings::alone(alone, listener.address)?;
     let interrupt = Interrupt::watch();
     println!("odradek console on {}", listener.serve(settings)?);
-    while interrupt.asked().is_none() {
-        thread::sleep(Duration::from_millis(200));
-    }
+    interrupt.wait();
     Ok(())
 }
 

@@ -2,8 +2,7 @@
 
 pub mod missing;
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use cold::{BTreeMap, BTreeSet, Sort as _};
@@ -18,6 +17,7 @@ use wire::primitives::Uuid;
 use crate::cause::decisive;
 use crate::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
 use crate::partitions::TopicPartition;
+use crate::retries::Retries;
 
 /// A cluster, discovered through a bootstrap broker.
 #[derive(Debug)]
@@ -123,14 +123,13 @@ impl Cluster {
         &self.access
     }
 
-    /// Pauses before a retry. Returns false instead if a brief command has waited enough.
-    pub fn pause(&mut self, pause: Duration) -> bool {
+    /// Like [`Retries::pause`], but also returns false if a brief command has waited enough.
+    pub fn pause(&mut self, retries: Retries) -> bool {
         if let Some(brief) = &mut self.brief {
-            let Some(left) = brief.pauses_left.checked_sub(pause) else { return false };
+            let Some(left) = brief.pauses_left.checked_sub(retries.interval) else { return false };
             brief.pauses_left = left;
         }
-        thread::sleep(pause);
-        true
+        retries.pause()
     }
 
     /// Shortens a brief command's retries, because the cluster has a fault that outlasts a failover.
@@ -314,7 +313,7 @@ impl Cluster {
     /// Looks up one topic and waits until its partitions have leaders. With `create`, the request
     /// allows automatic topic creation.
     pub fn topic(&mut self, name: &str, create: bool) -> Result<Topic> {
-        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let retries = Retries::within(LEADER_TIMEOUT, Duration::from_millis(50));
         loop {
             let (code, topic) =
                 self.metadata(Some(&[name]), create)?.into_iter().next().with_context(|| {
@@ -327,7 +326,7 @@ impl Cluster {
             if code != 0 && !(create && ErrorCode(code).is_retriable()) {
                 check(code, &format!("topic {name}"))?;
             }
-            if Instant::now() > deadline {
+            if !retries.pause() {
                 if ErrorCode(code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                     let why = "the broker created no topic; see its auto.create.topics.enable";
                     return Err(missing::topic(self, name).context(why));
@@ -335,7 +334,6 @@ impl Cluster {
                 let unready = format!("topic {name} has partitions without a leader");
                 bail!("{}; see odradek status", topic.offline().unwrap_or(unready));
             }
-            thread::sleep(Duration::from_millis(50));
         }
     }
 

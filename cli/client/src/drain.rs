@@ -4,7 +4,7 @@
 //! continues where it was when it is run again.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use config::cordon::{ALL, KEY};
@@ -22,6 +22,7 @@ use crate::facts;
 use crate::model::model;
 use crate::moves::reassignments;
 use crate::persist::{Notice, persist};
+use crate::retries::Retries;
 
 /// The drain of one broker.
 pub struct Drain {
@@ -86,14 +87,11 @@ pub fn undo(cluster: &mut Cluster, id: i32, say: &dyn Fn(&str)) -> Result<()> {
 /// The nodes, the partitions and the quorum, as an active controller has them.
 pub fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     persist(cluster, |cluster| cluster.topics_of([]))?;
-    let (deadline, mut notice) = (Instant::now() + SETTLE_TIMEOUT, Notice::new(cluster));
+    let (retries, mut notice) = (Retries::within(SETTLE_TIMEOUT, PAUSE), Notice::new(cluster));
     loop {
         match facts::survey(&cluster.lasting_access(), 0, SURVEY_TIMEOUT) {
             Ok(survey) if survey.has_controller => return Ok(survey),
-            _ if Instant::now() < deadline => {
-                notice.waiting_for(&"no active controller responds");
-                thread::sleep(PAUSE);
-            }
+            _ if retries.pause() => notice.waiting_for(&"no active controller responds"),
             Ok(_) => bail!(
                 Cause::Unavailable
                     .error("the cluster has no active controller; see odradek status")
@@ -188,19 +186,15 @@ impl Drain {
     /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
     /// because a failover leaves partitions without a leader for a moment.
     fn plan(&self, cluster: &mut Cluster, waits: bool) -> Result<Vec<Move>> {
-        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        let retries = Retries::within(SETTLE_TIMEOUT, PAUSE);
         loop {
-            let may_wait = waits && Instant::now() < deadline;
             let model = match persist(cluster, model) {
-                Err(_) if may_wait => {
-                    thread::sleep(PAUSE);
-                    continue;
-                }
+                Err(_) if waits && retries.pause() => continue,
                 model => model?,
             };
             match drain::plan(model, self.order, self.is_for_good) {
                 Ok(planned) => return Ok(planned),
-                Err(_) if may_wait => thread::sleep(PAUSE),
+                Err(_) if waits && retries.pause() => {}
                 Err(why) => bail!(with_remedy(&why)),
             }
         }
@@ -238,12 +232,11 @@ fn is_cordoned(cluster: &mut Cluster, id: i32) -> Result<Option<bool>> {
 
 /// Waits until the metadata does not contradict `wanted`. Returns false if it still does at the end.
 fn wait_for_cordon(cluster: &mut Cluster, id: i32, wanted: bool) -> Result<bool> {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let retries = Retries::within(SETTLE_TIMEOUT, PAUSE);
     while is_cordoned(cluster, id)? == Some(!wanted) {
-        if Instant::now() > deadline {
+        if !retries.pause() {
             return Ok(false);
         }
-        thread::sleep(PAUSE);
     }
     Ok(true)
 }

@@ -1,12 +1,11 @@
-//! Turns SIGINT and SIGTERM into a flag to poll, for commands that must shut down cleanly.
+//! Turns SIGINT and SIGTERM into a flag, for commands that must shut down cleanly.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::{process, thread};
 
 /// Records that a signal requested shutdown. A second signal ends the process at once.
 #[derive(Debug, Clone)]
-pub struct Interrupt(Arc<AtomicI32>);
+pub struct Interrupt(Arc<OnceLock<i32>>);
 
 impl Interrupt {
     /// Starts to watch for the signals. Call this before starting other threads, so that they
@@ -14,7 +13,7 @@ impl Interrupt {
     ///
     /// Also ignores SIGPIPE, so that a closed pipe is a write error and allows a clean shutdown.
     pub fn watch() -> Self {
-        let asked = Self(Arc::new(AtomicI32::new(0)));
+        let asked = Self(Arc::default());
         let told = asked.clone();
         // SAFETY: a zeroed `sigset_t` is valid, and only `sigemptyset` and `sigaddset` modify it.
         let signals = unsafe {
@@ -33,7 +32,7 @@ impl Interrupt {
                 if unsafe { libc::sigwait(&signals, &mut signal) } != 0 {
                     return;
                 }
-                if told.0.swap(signal, Ordering::Relaxed) != 0 {
+                if told.0.set(signal).is_err() {
                     process::exit(128 + signal);
                 }
             }
@@ -43,6 +42,11 @@ impl Interrupt {
 
     /// The signal that requested shutdown, if any.
     pub fn asked(&self) -> Option<i32> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|signal| *signal != 0)
+        self.0.get().copied()
+    }
+
+    /// Blocks until a signal requests shutdown.
+    pub fn wait(&self) {
+        self.0.wait();
     }
 }

@@ -1,7 +1,7 @@
 //! Looks up the earliest offset, the latest offset or the offset for a timestamp, with one
 //! ListOffsets request per leader.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cold::{BTreeMap, BTreeSet};
@@ -13,6 +13,7 @@ use wire::msg::list_offsets::{
 use crate::cluster::{Cluster, Topic};
 use crate::conn::{Conn, Refusal};
 use crate::partitions::{TopicPartition, by_topic};
+use crate::retries::Retries;
 
 /// The special ListOffsets timestamps for the two ends of a log.
 pub const EARLIEST: i64 = -2;
@@ -31,7 +32,7 @@ pub type Looked = BTreeMap<TopicPartition, Result<Found, Refusal>>;
 /// Looks up offsets by timestamp, which may be a special one. Retries retriable errors for a
 /// limited time.
 pub fn look_up(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Result<Looked> {
-    let deadline = Instant::now() + RETRY_LIMIT;
+    let retries = Retries::within(RETRY_LIMIT, RETRY_PAUSE);
     let mut looked = Looked::new();
     let mut open = wanted.clone();
     loop {
@@ -39,7 +40,7 @@ pub fn look_up(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) ->
         open.retain(|at, _| {
             looked.get(at).is_some_and(|found| found.as_ref().is_err_and(|e| may_pass(e.code)))
         });
-        if open.is_empty() || Instant::now() > deadline || !cluster.pause(RETRY_PAUSE) {
+        if open.is_empty() || !cluster.pause(retries) {
             return Ok(looked);
         }
     }

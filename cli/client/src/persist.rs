@@ -1,7 +1,6 @@
 //! Retries requests while a broker restarts or the controllers elect a leader.
 
 use std::fmt::Display;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -9,6 +8,7 @@ use wire::error_code::ErrorCode;
 
 use crate::cluster::Cluster;
 use crate::conn::{code_of, is_broken};
+use crate::retries::Retries;
 
 /// Runs `requests` until it succeeds, fails for a lasting reason, or has failed for a minute. A
 /// request whose response was lost is sent again, so repeating it must be harmless.
@@ -26,15 +26,14 @@ fn retry(
     cluster: &mut Cluster,
     requests: &mut dyn FnMut(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    let (deadline, mut notice) = (Instant::now() + TIMEOUT, Notice::new(cluster));
+    let (retries, mut notice) = (Retries::within(TIMEOUT, PAUSE), Notice::new(cluster));
     loop {
         match requests(cluster) {
             Err(error) if is_broken(&error) || is_temporary(code_of(&error)) => {
-                if Instant::now() > deadline {
+                if !retries.pause() {
                     return Err(error).context("the cluster has failed for a minute");
                 }
                 notice.waiting_for(&format_args!("{error:#}"));
-                thread::sleep(PAUSE);
                 // If no broker responds, the next attempt fails on the old connection.
                 drop(cluster.reconnect());
             }

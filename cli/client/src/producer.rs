@@ -24,6 +24,7 @@ use crate::cluster::{Cluster, Topic};
 use crate::configs::{self, Resource};
 use crate::conn::{check, check_with, code_of, is_broken};
 use crate::rejected;
+use crate::retries::Retries;
 
 /// The producer's settings.
 #[derive(Debug, Clone, Copy)]
@@ -370,11 +371,10 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
         ..Default::default()
     };
     let limit = if cluster.is_brief() { BRIEF_IDENTITY_TIMEOUT } else { DELIVERY_TIMEOUT };
-    let deadline = Instant::now() + limit;
+    let retries = Retries::within(limit, RETRY_PAUSE);
     loop {
         let answer: InitProducerIdResponse = match cluster.any().call(&request) {
-            Err(error) if is_broken(&error) && Instant::now() < deadline => {
-                thread::sleep(RETRY_PAUSE);
+            Err(error) if is_broken(&error) && retries.pause() => {
                 // If reconnecting fails, the next attempt fails too and reports it.
                 let _ = cluster.reconnect();
                 continue;
@@ -385,10 +385,9 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
         if code.is_ok() {
             return Ok((ProducerId(answer.producer_id), ProducerEpoch(answer.producer_epoch)));
         }
-        if !code.is_retriable() || Instant::now() > deadline {
+        if !code.is_retriable() || !retries.pause() {
             check(answer.error_code, "a producer id")?;
         }
-        thread::sleep(RETRY_PAUSE);
     }
 }
 

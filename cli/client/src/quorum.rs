@@ -1,7 +1,7 @@
 //! Administers the metadata quorum: describe it, add voters and remove voters.
 
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use wire::error_code::ErrorCode;
@@ -14,6 +14,7 @@ use wire::primitives::Uuid;
 
 use crate::cluster::{Cluster, host_port};
 use crate::conn::{check, code_of, refused};
+use crate::retries::Retries;
 
 /// The quorum as its leader describes it.
 #[derive(Debug, Clone)]
@@ -107,15 +108,15 @@ pub fn describe(cluster: &mut Cluster) -> Result<Quorum> {
 /// Makes a running controller a voter, retrying while it catches up. If the voter with its id has
 /// another directory, whose disk is gone, that voter is replaced. Returns whether it was.
 pub fn add(cluster: &mut Cluster, id: i32) -> Result<bool> {
-    let deadline = Instant::now() + PATIENCE;
+    let retries = Retries::within(PATIENCE, PAUSE);
     let (mut since_ms, mut is_replaced) = (None, false);
     loop {
         let quorum = describe(cluster)?;
         let since_ms = *since_ms.get_or_insert(quorum.leader_ms());
         let outcome = match quorum.next_step(id, since_ms) {
             Step::Done => return Ok(is_replaced),
-            Step::Wait(why) if Instant::now() >= deadline => bail!(why),
-            Step::Wait(_) => Ok(false),
+            Step::Wait(_) if retries.pause() => continue,
+            Step::Wait(why) => bail!(why),
             Step::Remove(former) => ask_to_remove(cluster, former).map(|()| {
                 is_replaced = true;
                 false
@@ -125,13 +126,14 @@ pub fn add(cluster: &mut Cluster, id: i32) -> Result<bool> {
         // The controller may be making the same change by itself.
         let is_overtaken =
             |code| matches!(code, ErrorCode::DUPLICATE_VOTER | ErrorCode::VOTER_NOT_FOUND);
-        let may_pass = |code| (passes(code) || is_overtaken(code)) && Instant::now() < deadline;
+        let may_pass = |code| (passes(code) || is_overtaken(code)) && retries.pause();
         match outcome {
             Ok(true) => return Ok(is_replaced),
             Err(failure) if !may_pass(code_of(&failure)) => {
                 return Err(failure.context(format!("controller {id}")));
             }
-            _ => thread::sleep(PAUSE),
+            Err(_) => {}
+            Ok(false) => thread::sleep(PAUSE),
         }
     }
 }
@@ -208,16 +210,14 @@ fn ask_to_add(cluster: &mut Cluster, found: &Replica) -> Result<()> {
 
 /// Removes a voter from the quorum.
 pub fn remove(cluster: &mut Cluster, id: i32) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let retries = Retries::within(PATIENCE, PAUSE);
     loop {
         let quorum = describe(cluster)?;
         let Some(found) = quorum.replica(id, true) else {
             bail!("controller {id} is not a voter; see odradek quorum describe")
         };
         match ask_to_remove(cluster, found) {
-            Err(failure) if passes(code_of(&failure)) && Instant::now() < deadline => {
-                thread::sleep(PAUSE);
-            }
+            Err(failure) if passes(code_of(&failure)) && retries.pause() => {}
             outcome => return outcome.with_context(|| format!("controller {id}")),
         }
     }

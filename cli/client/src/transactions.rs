@@ -1,6 +1,6 @@
 //! Administers transactions: list, describe and abort.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cold::Sort as _;
@@ -17,6 +17,7 @@ use crate::conn::{Conn, check_with, code_of, refused};
 use crate::gaps::Gaps;
 use crate::groups::is_coordinator_error;
 use crate::partitions::TopicPartition;
+use crate::retries::Retries;
 
 /// A transactional id in a ListTransactions response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +160,7 @@ fn ask<T>(
     id: &str,
     mut request: impl FnMut(&mut Conn) -> Result<T>,
 ) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let retries = Retries::within(PATIENCE, RETRY_PAUSE);
     loop {
         let (broker, at) = coordinator(cluster, id)?;
         cluster.learn(broker, &at);
@@ -167,10 +168,7 @@ fn ask<T>(
         let may_pass =
             |code| is_coordinator_error(code) || code == ErrorCode::CONCURRENT_TRANSACTIONS;
         match outcome {
-            Err(failure)
-                if may_pass(code_of(&failure))
-                    && Instant::now() < deadline
-                    && cluster.pause(RETRY_PAUSE) => {}
+            Err(failure) if may_pass(code_of(&failure)) && cluster.pause(retries) => {}
             outcome => return outcome,
         }
     }

@@ -2,12 +2,13 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
 use client::cluster::{Cluster, host_port};
 use client::conn::{Access, Conn, refused};
+use client::retries::Retries;
 use cold::BTreeMap;
 use wire::api_key::ApiKey;
 use wire::msg::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
@@ -41,7 +42,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
 
 /// Each broker as Kafka prints it, and its address. Waits until there is one.
 fn brokers(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, String)>> {
-    let deadline = Instant::now() + BROKERS_TIMEOUT;
+    let retries = Retries::within(BROKERS_TIMEOUT, Duration::from_millis(50));
     let request = MetadataRequest { topics: Some(Vec::new().into()), ..Default::default() };
     loop {
         let response: MetadataResponse<'_> = cluster.any().call(&request)?;
@@ -55,10 +56,9 @@ fn brokers(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, String)>> {
             return Ok(brokers);
         }
         ensure!(
-            Instant::now() < deadline,
+            retries.pause(),
             "the cluster has had no unfenced broker for {BROKERS_TIMEOUT:?}; see odradek status"
         );
-        cluster.pause(Duration::from_millis(50));
     }
 }
 

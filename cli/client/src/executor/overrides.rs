@@ -3,8 +3,7 @@
 //! What was replaced is recorded in the broker's configuration, so that a later command can put it
 //! back. Brokers of Kafka and of earlier releases keep no record, so only this process knows theirs.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cold::BTreeMap;
@@ -14,6 +13,7 @@ use wire::error_code::ErrorCode;
 use crate::cluster::Cluster;
 use crate::configs::{self, Change, Resource};
 use crate::conn::{code_of, is_broken};
+use crate::retries::Retries;
 
 /// The replaced settings of one broker. Its methods may be repeated after a failure.
 pub(crate) struct Overrides {
@@ -75,11 +75,9 @@ impl Overrides {
         let keeps_record = own.is_some_and(|own| own.record.is_some());
         self.is_recorded = self.write(cluster, &changes, &self.known, keeps_record)?;
         // A broker whose metadata lags would make the new values look as if they had been deleted.
-        let deadline = Instant::now() + METADATA_DELAY_MAX;
+        let retries = Retries::within(METADATA_DELAY_MAX, PAUSE);
         let is_behind = |own: Own| !keys.iter().any(|key| own.has(key, value));
-        while Own::read(cluster, self.broker)?.is_some_and(is_behind) && Instant::now() < deadline {
-            thread::sleep(PAUSE);
-        }
+        while Own::read(cluster, self.broker)?.is_some_and(is_behind) && retries.pause() {}
         Ok(())
     }
 

@@ -6,7 +6,7 @@ mod overview;
 mod share;
 mod topic;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cold::{BTreeMap, BTreeSet, Sort as _};
@@ -23,6 +23,7 @@ use crate::cluster::{Cluster, host_port};
 use crate::conn::{Conn, check_with, code_of, is_broken, refused};
 use crate::gaps::Gaps;
 use crate::partitions::TopicPartition;
+use crate::retries::Retries;
 
 /// A group in a ListGroups response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -281,16 +282,16 @@ impl Groups {
         group: &str,
         request: &mut dyn FnMut(&mut Conn, &Coordinator) -> Result<()>,
     ) -> Result<()> {
-        let deadline = Instant::now() + self.patience;
+        let retries = Retries::within(self.patience, RETRY_PAUSE);
         loop {
             let outcome = self.coordinator(group).and_then(|coordinator| {
                 self.cluster.learn(coordinator.id, &coordinator.host_port);
                 self.cluster.on_broker(coordinator.id, |conn| request(conn, &coordinator))
             });
             match outcome {
-                Err(failure) if may_pass(&failure) && Instant::now() < deadline => {
+                Err(failure) if may_pass(&failure) => {
                     self.coordinators.remove(group);
-                    if !self.cluster.pause(RETRY_PAUSE) {
+                    if !self.cluster.pause(retries) {
                         return Err(failure);
                     }
                     if is_broken(&failure) {

@@ -1,7 +1,7 @@
 //! The unfinished records of a share partition, from its leader.
 
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use wire::error_code::ErrorCode;
@@ -10,6 +10,7 @@ use wire::msg::share_inspect::{ShareInspectRequest, ShareInspectResponse, action
 use crate::cluster::Cluster;
 use crate::conn::{Refusal, code_of, is_broken, refused};
 use crate::partitions::TopicPartition;
+use crate::retries::Retries;
 
 /// Lists the unfinished records; `None` if the leader is a broker that cannot.
 pub fn list(
@@ -51,7 +52,7 @@ fn send(
         first_offset: *offsets.start(),
         last_offset: *offsets.end(),
     };
-    let deadline = Instant::now() + RETRY_LIMIT;
+    let retries = Retries::within(RETRY_LIMIT, PAUSE);
     loop {
         let topic = cluster.find(&at.topic)?;
         let sent = match topic.partition(at.partition).filter(|it| it.leader >= 0) {
@@ -66,10 +67,7 @@ fn send(
             }),
         };
         let may_pass = |failure| is_broken(failure) || code_of(failure).is_retriable();
-        if !(sent.as_ref().is_err_and(may_pass)
-            && Instant::now() < deadline
-            && cluster.pause(PAUSE))
-        {
+        if !(sent.as_ref().is_err_and(may_pass) && cluster.pause(retries)) {
             return sent.with_context(|| format!("partition {at}"));
         }
     }

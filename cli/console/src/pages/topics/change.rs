@@ -1,10 +1,11 @@
 //! Creates, alters and deletes topics.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use client::cluster::{Cluster, Topic};
 use client::configs::{self, Resource};
+use client::retries::Retries;
 use client::topics::{self, NewTopic};
 use hyper::StatusCode;
 
@@ -179,10 +180,8 @@ pub(super) fn readers(request: &Request<'_>, topic: &str) -> Cell {
 
 /// Gives the broker a moment to apply a change, so that the next page shows it.
 pub(crate) fn settle(cluster: &mut Cluster, is_applied: impl Fn(&mut Cluster) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !is_applied(cluster) && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let retries = Retries::within(Duration::from_secs(10), Duration::from_millis(20));
+    while !is_applied(cluster) && retries.pause() {}
 }
 
 fn command(request: &Request<'_>, verb: &str, topic: &str, options: &[String]) -> String {
