@@ -52,9 +52,14 @@ impl Notice {
 
     pub(crate) fn waiting_for(&mut self, reason: &dyn Display) {
         if self.0.take_if(|due| Instant::now() >= *due).is_some() {
-            eprintln!("Waiting: {reason}; see odradek status");
+            eprintln!("{}", waiting(reason));
         }
     }
+}
+
+/// Leaves the advice to the error, which repeats the reason if the wait is in vain.
+fn waiting(reason: &dyn Display) -> String {
+    format!("Waiting: {reason}").replace("; see odradek status", "")
 }
 
 /// Whether a failover of the controller causes this error.
@@ -69,3 +74,11 @@ pub(crate) fn is_temporary(code: ErrorCode) -> bool {
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_notice_does_not_repeat_the_advice_of_the_error() {
+        assert_eq!(super::waiting(&"no controller; see odradek status"), "Waiting: no controller");
+    }
+}
