@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use engine::batch::NewRecord;
+use operations::words::count;
 use serde_json::Value;
 
 use crate::producer::Producer;
@@ -236,7 +237,7 @@ fn push_lines(
             producer.flush()?;
         }
         if pace.progress && shown.elapsed() > PROGRESS_EVERY && io::stderr().is_terminal() {
-            eprint!("\r{} records sent", producer.records_sent());
+            eprint!("\r{} sent", count(producer.records_sent() as usize, "record", "records"));
             shown = Instant::now();
         }
     }

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use cold::{BTreeMap, BTreeSet};
+use operations::words::count;
 
 use crate::cause::Cause;
 use crate::groups::{Committer, Groups};
@@ -184,8 +185,8 @@ pub fn commit(groups: &mut Groups, name: &str, offsets: &Offsets) -> Result<()> 
     let failed: Vec<_> = errors().map(|(at, code)| format!("{at}: {}", code.name())).collect();
     if let Some((_, code)) = errors().next() {
         bail!(Cause::of_code(*code).error(format!(
-            "group {name}: {} partitions were not reset: {}",
-            failed.len(),
+            "group {name}: {} not reset: {}",
+            count(failed.len(), "partition was", "partitions were"),
             failed.join(", ")
         )));
     }

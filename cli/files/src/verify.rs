@@ -8,6 +8,7 @@ use client::batches::open;
 use cold::{BTreeMap, Sort as _};
 use engine::batch::{BatchView, Records};
 use engine::compress::Codecs;
+use operations::words::count;
 
 use crate::gaps::Gaps;
 use crate::segment::{SegmentReader, Tail, base_offset, extension, read_index, read_time_index};
@@ -30,11 +31,11 @@ pub fn run(paths: &[PathBuf]) -> Result<()> {
                 println!("{}: offsets below {first} are not on this disk; {check}", dir.display());
             }
             println!(
-                "{}: {} segments, {} batches, {} records, {} bytes, offsets {} to {}: {}",
+                "{}: {}, {}, {}, {} bytes, offsets {} to {}: {}",
                 dir.display(),
-                report.segments,
-                report.batches,
-                report.records,
+                count(report.segments, "segment", "segments"),
+                count(report.batches as usize, "batch", "batches"),
+                count(report.records as usize, "record", "records"),
                 report.bytes,
                 report.first_offset.unwrap_or(first),
                 report.next_offset,

@@ -17,6 +17,7 @@ use engine::log::journal;
 use engine::rt::FileLock;
 use files::verify::{first_offset, partition_dirs, verify_partition, was_tiered};
 use net::adopt::{AdoptedPartition, AdoptedTopic, Adoption};
+use operations::words::count;
 use wire::primitives::Uuid;
 
 use self::log_dir_state::{Root, Roots, read};
@@ -47,7 +48,7 @@ pub(crate) fn run(args: &AdoptArgs) -> ExitCode {
     match net::adopt::adopt(&config, adoption) {
         Ok(()) => {
             for (name, partitions) in topics {
-                println!("{name}: {partitions} partitions taken in");
+                println!("{name}: {} taken in", count(partitions, "partition", "partitions"));
             }
             ExitCode::SUCCESS
         }
@@ -148,7 +149,8 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
         }
     }
     for (topic, partitions) in internal {
-        eprintln!("{topic}: {partitions} partitions left out, because the topic is internal");
+        let partitions = count(partitions, "partition", "partitions");
+        eprintln!("{topic}: {partitions} left out, because the topic is internal");
     }
     if topics.is_empty() {
         bail!("no partition to import");

@@ -85,7 +85,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
-    ("cli/files", &["client", "engine", "wire"]),
+    ("cli/files", &["client", "engine", "operations", "wire"]),
     (
         "cli/commands",
         &["client", "config", "engine", "files", "operations", "replication", "security", "wire"],
@@ -110,6 +110,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "engine",
             "replication",
             "net",
+            "operations",
             "schemas",
             "security",
             "sim",

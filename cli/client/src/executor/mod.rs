@@ -13,7 +13,7 @@ mod view;
 
 use anyhow::{Result, bail};
 use operations::plan::Move;
-use operations::words::ids;
+use operations::words::{count, ids};
 
 pub use self::execute::execute;
 pub use self::execute::execute_while;
@@ -42,7 +42,8 @@ pub fn cancel_chosen(
             bail!("topic {topic:?} does not exist; {}", missing::hint(cluster, topic));
         };
         if let Some(index) = partitions.iter().find(|index| found.partition(**index).is_none()) {
-            bail!("topic {topic} has {} partitions, so none is {index}", found.partitions.len());
+            let partitions = count(found.partitions.len(), "partition", "partitions");
+            bail!("topic {topic} has {partitions}, so none is {index}");
         }
     }
     let (found, silent) = persist(cluster, cancel::under_way)?;

@@ -118,8 +118,8 @@ impl Progress {
         let millis = u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX);
         let rate = (bytes.saturating_sub(before.planned) * 1_000).checked_div(millis).unwrap_or(0);
         let (done, total) = (self.done.moves, self.total);
-        let mut line =
-            format!("{done} of {} moves, {} of {}", total.moves, size(bytes), size(total.bytes));
+        let moves = words::count(total.moves, "move", "moves");
+        let mut line = format!("{done} of {moves}, {} of {}", size(bytes), size(total.bytes));
         if let Some(seconds) = total.bytes.saturating_sub(bytes).checked_div(rate) {
             line += &format!(", {}/s, {} left", size(rate), span(Duration::from_secs(seconds)));
         }
@@ -199,8 +199,8 @@ mod tests {
             progress.line(Duration::from_secs(seconds), copied, obstacle, Some(&at))
         };
         // What an earlier run has copied does not count for the rate.
-        assert_eq!(line(0, 4, None), "0 of 1 moves, 4.0 MiB of 1.0 GiB");
-        assert_eq!(line(10, 24, None), "0 of 1 moves, 24.0 MiB of 1.0 GiB, 2.0 MiB/s, 8 min left");
+        assert_eq!(line(0, 4, None), "0 of 1 move, 4.0 MiB of 1.0 GiB");
+        assert_eq!(line(10, 24, None), "0 of 1 move, 24.0 MiB of 1.0 GiB, 2.0 MiB/s, 8 min left");
         assert!(line(20, 24, None).ends_with("GiB; t-0 has not caught up with its leader"));
         assert!(line(21, 24, Some("t-0 has no leader")).ends_with("GiB; t-0 has no leader"));
     }

@@ -13,6 +13,7 @@ use client::lines::{Pace, send_json, send_text};
 use client::producer::{Producer, ProducerOptions};
 use client::registry::{Encoder, Encoding};
 use engine::compress::{Codec as BatchCodec, Compression};
+use operations::words::count;
 
 use crate::args::{Acks, Codec, ProduceArgs};
 
@@ -60,7 +61,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         send_text(input, &mut producer, pace, separator.as_deref(), null)?;
     }
     if args.progress {
-        eprintln!("\r{} records sent", producer.records_sent());
+        eprintln!("\r{} sent", count(producer.records_sent() as usize, "record", "records"));
     }
     Ok(())
 }

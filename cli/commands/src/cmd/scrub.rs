@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use client::cluster::{Cluster, Topic, missing};
 use client::conn::check;
 use cold::BTreeMap;
+use operations::words::count;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
@@ -69,7 +70,8 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
         start(cluster, id, replicas, args.discard_damaged)
     });
     if args.no_wait {
-        println!("Scrubbing {} replicas; `odradek scrub --status` shows the rest.", scrub.count());
+        let replicas = count(scrub.count(), "replica", "replicas");
+        println!("Scrubbing {replicas}; `odradek scrub --status` shows the rest.");
         return scrub.fail_for_left_out();
     }
     let mut pause = Duration::from_millis(20);
@@ -251,29 +253,28 @@ impl Scrub {
         if !rows.is_empty() {
             print(&["TOPIC", "PARTITION", "BROKER", "STATE"], rows);
         }
-        let (replicas, brokers) = (self.count(), self.brokers.len());
-        println!(
-            "{verb} {replicas} replicas on {brokers} brokers: {repaired} repaired, {damaged} damaged."
-        );
+        let replicas = count(self.count(), "replica", "replicas");
+        let brokers = count(self.brokers.len(), "broker", "brokers");
+        println!("{verb} {replicas} on {brokers}: {repaired} repaired, {damaged} damaged.");
         self.fail_for_left_out()?;
         if let Some(first) = self.leaderless.first() {
             bail!(
-                "{} partitions have no leader, such as {first}; the active controller's log says which replicas \
+                "{} no leader, such as {first}; the active controller's log says which replicas \
                  it waits for",
-                self.leaderless.len()
+                count(self.leaderless.len(), "partition has", "partitions have")
             );
         }
         if damaged > 0 && reports.values().all(|report| report.damaged.is_empty()) {
-            bail!("{damaged} replicas could not be scrubbed; their brokers' logs say what to do");
+            let replicas = count(damaged, "replica", "replicas");
+            bail!("{replicas} could not be scrubbed; the brokers' logs say what to do");
         }
+        let replicas_are = count(damaged, "replica is", "replicas are");
         if damaged > 0 && reports.values().all(|it| it.damaged.is_empty() || it.error.is_some()) {
-            bail!(
-                "{damaged} replicas are damaged. The table says what keeps them from being repaired"
-            );
+            bail!("{replicas_are} damaged. The table says what prevents the repair");
         }
         if damaged > 0 {
             bail!(
-                "{damaged} replicas are damaged. Start the brokers that are down, restore the \
+                "{replicas_are} damaged. Start the brokers that are down, restore the \
                  segments from a backup, or discard the records with `odradek scrub TOPIC \
                  --partition NUMBER --discard-damaged`"
             );

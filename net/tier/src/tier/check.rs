@@ -18,6 +18,7 @@ use engine::tier::manifest::Manifest;
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{Custom, METADATA_TOPIC, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use operations::words;
 use replication::controller::restore::Restore;
 use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
@@ -98,7 +99,9 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         }
         true => "",
     };
-    Ok(format!("Compared {segments} remote segments with {objects} objects.{verdict}"))
+    let segments = words::count(segments as usize, "remote segment", "remote segments");
+    let objects = words::count(objects as usize, "object", "objects");
+    Ok(format!("Compared {segments} with {objects}.{verdict}"))
 }
 
 /// Reports the remote offsets that no recorded segment has, and returns the log start offsets. The

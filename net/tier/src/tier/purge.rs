@@ -3,6 +3,7 @@
 use cold::BTreeMap;
 use engine::ids::TopicId;
 use engine::tier::record::{RemoteSegment, SegmentId};
+use operations::words;
 use replication::controller::tiering::deleted_at;
 use replication::image::Image;
 
@@ -42,7 +43,8 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         }
     }
     let segments = report.count("segments", 0);
-    let what = format!("{segments} remote segments of topic {topic} with id {topic_id}");
+    let segments = words::count(segments as usize, "remote segment", "remote segments");
+    let what = format!("{segments} of topic {topic} with id {topic_id}");
     if request.is_dry_run {
         return Ok(format!("Would delete {what}. Nothing was changed."));
     }

@@ -14,6 +14,7 @@ use client::conn::Access;
 use client::facts;
 use client::interrupt::Interrupt;
 use operations::survey;
+use operations::words;
 
 use self::layout::Layout;
 use crate::args::DevArgs;
@@ -78,7 +79,7 @@ fn read_commands(events: SyncSender<Event>) {
 impl Dev<'_> {
     /// Starts the nodes, and waits until any one may fail. Returns `false` after a signal.
     fn start_all(&mut self) -> Result<bool> {
-        say!("Starting {} nodes …", self.layout.nodes);
+        say!("Starting {} …", words::count(self.layout.nodes.into(), "node", "nodes"));
         // No former cluster can call a node that has never run.
         let at_once = self.layout.is_new.then(|| "odradek.cluster.listen.ms=0".to_owned());
         let settings: Vec<_> = at_once.into_iter().chain(self.settings.iter().cloned()).collect();

@@ -222,7 +222,8 @@ fn apply(
     let (mut gaps, mut changed, until) = (Gaps::default(), 0, Instant::now() + RELEASE_LIMIT);
     for (done, at) in partitions.iter().enumerate() {
         if Instant::now() > until {
-            gaps.add(format!("there was no time for {} partitions", partitions.len() - done));
+            let left = count(partitions.len() - done, "partition", "partitions");
+            gaps.add(format!("there was no time for {left}"));
             break;
         }
         changed += release.apply(groups.cluster(), at, &mut gaps);

@@ -8,6 +8,7 @@ use client::configs::{self, Resource};
 use client::retries::Retries;
 use client::topics::{self, NewTopic};
 use hyper::StatusCode;
+use operations::words;
 
 use super::loss::Loss;
 use super::{below, is_internal};
@@ -89,7 +90,8 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
     let partitions = request.params.number::<i32>("partitions")?.filter(|it| *it != count);
     ensure!(
         partitions.is_none_or(|it| it > count),
-        "topic {topic} has {count} partitions, and that number can only be raised"
+        "topic {topic} has {}, and that number can only be raised",
+        words::count(count as usize, "partition", "partitions")
     );
     let mut words = Vec::new();
     add_options(&mut words, "--partitions", partitions);

@@ -22,6 +22,7 @@ mod source;
 mod tests;
 mod undelete;
 
+use operations::words::count;
 use replication::controller::restore::Restore;
 use wire::msg::manage_tier::TierTopic;
 use wire::record::backup::phase;
@@ -54,17 +55,20 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     plan.topics.iter().for_each(|topic| describe(topic, report));
     report.count("groups", plan.groups.len());
     report.count("settings", plan.settings.len());
-    let (topics, name) = (plan.topics.len(), &source.name);
-    let mut what =
-        format!("{topics} topics with {} segments from {name}", report.count("segments", 0));
+    let topics = count(plan.topics.len(), "topic", "topics");
+    let segments = count(report.count("segments", 0) as usize, "segment", "segments");
+    let mut what = format!("{topics} with {segments} from {}", source.name);
     if let lost @ 1.. = report.count("lost_records", 0) {
-        what += &format!(", without {lost} records that it had at its last backup");
+        let lost = count(lost as usize, "record", "records");
+        what += &format!(", without {lost} that it had at its last backup");
     }
     if let unsaved @ 1.. = report.count("unsaved_topic", 0) {
-        what += &format!(", and with older or no records in {unsaved} compacted topics");
+        what += ", and with older or no records in ";
+        what += &count(unsaved as usize, "compacted topic", "compacted topics");
     }
     if let untiered @ 1.. = report.count("untiered_topic", 0) {
-        what += &format!(", and with no records in {untiered} untiered topics");
+        what += ", and with no records in ";
+        what += &count(untiered as usize, "untiered topic", "untiered topics");
     }
     match apply::validate_topics(job, &restore, &plan).await {
         Err(reason) if !request.is_dry_run => return Err(reason),

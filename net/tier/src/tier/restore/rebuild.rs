@@ -16,6 +16,7 @@ use engine::tier::catalog::Catalog;
 use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use operations::words;
 use replication::controller::restore::Undelete;
 use replication::controller::tiering::deleted_at;
 use replication::cores::PartitionKey;
@@ -68,15 +69,14 @@ pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
     }
     rebuild_deleted(job, &inventory, &ledgers).await?;
     let segments = report.count("segments", 0);
+    let segments = words::count(segments as usize, "remote segment", "remote segments");
     if request.is_dry_run {
-        return Ok(format!(
-            "Would write the records of {segments} remote segments. Nothing was changed."
-        ));
+        return Ok(format!("Would write the records of {segments}. Nothing was changed."));
     }
     ledgers.read(job).await?;
     find_gaps(job, &ledgers, &local_starts).await;
     report.log();
-    Ok(format!("Wrote the records of {segments} remote segments. Now run `odradek tier check`."))
+    Ok(format!("Wrote the records of {segments}. Now run `odradek tier check`."))
 }
 
 /// Without records, a deleted topic could not be brought back, and its objects would stay forever.

@@ -16,6 +16,7 @@ use engine::ids::{PartitionId, TopicId};
 use engine::log::RemoteStart;
 use engine::tier::names::ObjectKind;
 use engine::tier::record::SegmentState;
+use operations::words;
 use replication::controller::restore::{MALFORMED, Undelete, start_of};
 use replication::cores::PartitionKey;
 use replication::image::Image;
@@ -66,7 +67,8 @@ pub(in crate::tier) async fn undelete(job: Job<'_>) -> Result<String, String> {
         validated.map_err(|why| why.replace(MALFORMED, older))?;
     }
     let (name, segments) = (&undelete.name, report.count("segments", 0));
-    let what = format!("{segments} segments of the deleted topic {old} as topic {name}");
+    let segments = words::count(segments as usize, "segment", "segments");
+    let what = format!("{segments} of the deleted topic {old} as topic {name}");
     if request.is_dry_run {
         return Ok(format!("Would bring back {what}. Nothing was changed."));
     }
