@@ -127,26 +127,56 @@ mod tests {
         assert!(config.inert().is_empty(), "the variable has an effect");
     }
 
+    /// The node logs in as the first of these users.
+    fn section(prefix: &str, users: &[&str], password: &str) -> String {
+        let all: Vec<_> = users.iter().map(|it| format!("user_{it}={password}")).collect();
+        let (own, all) = (users[0], all.join(" "));
+        format!("{prefix}KafkaServer {{ {PLAIN} username={own} password={password} {all}; }};")
+    }
+
     #[test]
-    fn an_added_controller_listener_keeps_the_general_users_with_a_warning() {
-        let section = |prefix: &str, user: &str| {
-            format!("{prefix}KafkaServer {{ {PLAIN} username={user} password=x user_{user}=x; }};")
-        };
-        let sets = [
+    fn an_added_controller_listener_admits_other_users_only_if_they_may_be_nodes() {
+        let common = [
             "odradek.cluster=true",
             "listeners=A://localhost:9092",
             "inter.broker.listener.name=A",
-            "sasl.mechanism.inter.broker.protocol=PLAIN",
             "sasl.mechanism.controller.protocol=PLAIN",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ];
-        let two = section("", "all") + &section("a.", "own");
-        let three = format!("{two}{}", section("controller.", "node"));
-        for (text, user, warns) in
-            [(section("", "all"), "all", false), (two, "all", true), (three, "node", false)]
-        {
-            let config = load(&text, &sets).expect("valid");
-            assert_eq!(config.to_controllers().login.as_ref().map(|it| &*it.user), Some(user));
-            assert_eq!(config.warnings().any(|it| it.contains("controller.KafkaServer")), warns);
+        let plain = "sasl.mechanism.inter.broker.protocol=PLAIN";
+        let scram = "listener.name.a.sasl.enabled.mechanisms=SCRAM-SHA-256";
+        let kerberos = "listener.name.a.gssapi.sasl.jaas.config=\
+            com.sun.security.auth.module.Krb5LoginModule required \
+            useKeyTab=true keyTab=k principal=\"kafka/localhost\";";
+        let kerberos = vec![
+            kerberos,
+            "sasl.enabled.mechanisms=PLAIN,GSSAPI",
+            "sasl.mechanism.controller.protocol=GSSAPI",
+        ];
+        let other = section("a.", &["b"], "x");
+        for (more, sets, admitted, warns) in [
+            (String::new(), vec![plain], "eve n1 n2", false),
+            (section("a.", &["n1", "n2"], "x"), vec![plain], "n1 n2", false),
+            (section("a.", &["n1", "n2"], "y"), vec![plain], "n1 n2", true),
+            (other.clone(), vec![plain], "b eve n1 n2", true),
+            (other.clone(), vec![plain, "super.users=User:b;User:n1"], "b n1", false),
+            (other.clone(), kerberos, "b n1", true),
+            (other + &section("controller.", &["c", "d"], "x"), vec![plain], "c d", false),
+            (String::new(), vec![scram], "eve n1 n2", true),
+            (String::new(), vec![scram, "super.users=User:n1"], "n1", false),
+            (String::new(), vec![scram, "super.users=User:n1;User:n2"], "n1 n2", true),
+        ] {
+            let text = section("", &["n1", "n2", "eve"], "x") + &more;
+            let config = load(&text, &[&common[..], &sets[..]].concat()).expect("valid");
+            let users = &config.logins("CONTROLLER").expect("it has SASL").users;
+            let names = users.keys().cloned().collect::<Vec<_>>().join(" ");
+            let has_warned = config.warnings().any(|it| it.contains("controller.KafkaServer"));
+            assert_eq!((names.as_str(), has_warned), (admitted, warns), "{more} {sets:?}");
+            // Older nodes send and expect these.
+            assert!(users.values().all(|it| it.reveal() == "x"));
+            let login = config.to_controllers().login.as_ref().expect("it logs in");
+            let user = if admitted == "c d" { "c" } else { "n1" };
+            assert!(login.kerberos.is_some() || login.user == user, "{more} {sets:?}");
         }
     }
 

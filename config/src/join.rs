@@ -31,6 +31,8 @@ pub(crate) struct Added {
     pub(crate) name: String,
     /// The inter-broker listener, whose `listener.name.…` keys it inherits.
     pub(crate) beside: String,
+    /// Set if its PLAIN users come from a JAAS file's section `KafkaServer`: the `username` there, which may be empty.
+    pub(crate) general_username: Option<String>,
 }
 
 /// Static values by key.
@@ -104,7 +106,7 @@ fn additions(settings: &Settings) -> Result<Option<(Added, Values)>, String> {
         let map = format!("{text},{name}:{}", same.name());
         added.push(("listener.security.protocol.map", Value::Text(map)));
     }
-    Ok(Some((Added { name, beside: beside.name.clone() }, added)))
+    Ok(Some((Added { name, beside: beside.name.clone(), general_username: None }, added)))
 }
 
 const NAME: &str = "CONTROLLER";

@@ -1,5 +1,6 @@
 //! A broker's configuration, and how it changes while the broker runs.
 
+mod added_users;
 mod start;
 mod stored_rules;
 

@@ -2,11 +2,8 @@
 
 use std::fs;
 
-use cold::BTreeMap;
-
 use super::{Target, error_of};
 use crate::error::LoadError;
-use crate::jaas::LoginModule;
 use crate::jaas_file::{JaasFile, UNSET, merged};
 use crate::sasl::{JAAS, MechanismKind};
 
@@ -39,12 +36,11 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
         }
         Err(why) => return Err(error_of(file.variable, why)),
     };
-    warn_of_added_listener(file, &sections, target);
     for (name, kind) in lacking {
         let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
         // It inherits from the listener beside it, which may admit fewer than the general section. But with
-        // passwords, running clusters log in by that section, so they only get a warning.
-        let is_added = target.added.is_some_and(|it| it.name == *name);
+        // passwords, running clusters log in by that section, so its users are limited later.
+        let is_added = target.added.as_ref().is_some_and(|it| it.name == *name);
         if is_added && kind == MechanismKind::Gssapi && !sections.contains_key(&own) {
             continue;
         }
@@ -68,34 +64,18 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
         if !is_complete {
             target.notes.warnings.insert(format!("{file}: {UNSET}; it is used as it is written"));
         }
+        if is_added
+            && kind == MechanismKind::Plain
+            && section == SERVER
+            && let Some(added) = &mut target.added
+        {
+            added.general_username =
+                Some(module.options.get("username").cloned().unwrap_or_default());
+        }
         let key = format!("{name}.{}.{JAAS}", kind.name());
         target.set_of_listener(file.variable, &key, &module.line())?;
     }
     Ok(())
-}
-
-/// Warns if an added controller listener gets the general section's users, and the listener beside it does not.
-fn warn_of_added_listener(
-    file: &JaasFile,
-    sections: &BTreeMap<String, Vec<LoginModule>>,
-    target: &mut Target<'_>,
-) {
-    let (Some(added), kind) = (target.added, MechanismKind::Plain) else { return };
-    let section_of = |name: &str| format!("{}.{SERVER}", name.to_ascii_lowercase());
-    let has_own = |name: &str| {
-        sections.contains_key(&section_of(name))
-            || target.of_listeners.find(&name.to_ascii_uppercase(), kind.name(), JAAS).is_some()
-    };
-    let general = sections.get(SERVER).and_then(|it| merged(it, kind, target.variables));
-    if general.is_some() && has_own(&added.beside) && !has_own(&added.name) {
-        target.notes.warnings.insert(format!(
-            "{file}: unlike {}, the listener {} takes its PLAIN users from the section {SERVER}; \
-             on every node, add a section {} with only the nodes' users",
-            added.beside,
-            added.name,
-            section_of(&added.name)
-        ));
-    }
 }
 
 const SERVER: &str = "KafkaServer";

@@ -20,7 +20,7 @@ pub(crate) struct Target<'a> {
     pub(crate) settings: &'a Settings,
     /// The listeners that this node opens or connects to.
     pub(crate) listeners: &'a [Listener],
-    pub(crate) added: Option<&'a Added>,
+    pub(crate) added: Option<&'a mut Added>,
     pub(crate) layers: &'a mut Layers,
     pub(crate) of_listeners: &'a mut PerListenerSettings,
     pub(crate) notes: &'a mut Notes,

@@ -67,7 +67,7 @@ impl Config {
     /// validated individually.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
         let Start { fixed, of_listeners: entries, variables, mut notes, host_name } = start;
-        let (mut layers, added) = join::with_controller_listener(fixed)?;
+        let (mut layers, mut added) = join::with_controller_listener(fixed)?;
         let settings = Settings::read(|key| layers.effective(key));
         providers::note_used(&settings, &mut notes.idle);
         let fault = |fault| located(&layers, fault);
@@ -83,7 +83,7 @@ impl Config {
             variables: &variables,
             settings: &settings,
             listeners: &used,
-            added: added.as_ref(),
+            added: added.as_mut(),
             layers: &mut layers,
             of_listeners: &mut of_listeners,
             notes: &mut notes,
@@ -128,6 +128,7 @@ impl Config {
             initial_users,
             notes,
         };
+        start.limit_added_listener(&settings);
         start.note_unused_kerberos(&layers, &entries);
         start.warn_of_principals(&settings, &of_listeners);
         Ok(Self::from_parts(settings, layers, start))
