@@ -5,6 +5,7 @@ mod from_kafka;
 mod logins;
 mod rejections;
 mod start_up;
+mod starting_controller;
 mod tap;
 mod tokens;
 

@@ -79,14 +79,24 @@ pub(super) fn handshake(stream: &mut TcpStream, version: i16) {
 
 /// Sends a token. Returns the error code and the node's token, or `None` if the node closes instead.
 pub(super) fn authenticate(stream: &mut TcpStream, token: &[u8]) -> Option<(i16, Vec<u8>)> {
-    let request = Bytes(Bytes::new().raw(token).frame()).request(SASL_AUTHENTICATE, 1, false);
-    let response = match send(stream, &request) {
+    let response = match send_token(stream, token) {
         Met::Closed => return None,
         other => body(other),
     };
     // The token lies between its length and the session's lifetime.
     let rest = after_string(&response[6..]);
     Some((i16::from_be_bytes([response[4], response[5]]), rest[4..rest.len() - 8].to_vec()))
+}
+
+/// Sends the last token of a login, and returns the session's lifetime.
+pub(super) fn session_ms(stream: &mut TcpStream, token: &[u8]) -> i64 {
+    let response = body(send_token(stream, token));
+    assert_eq!(response[4..6], [0, 0], "the login succeeds");
+    i64::from_be_bytes(*response.last_chunk().expect("a lifetime"))
+}
+
+fn send_token(stream: &mut TcpStream, token: &[u8]) -> Met {
+    send(stream, &Bytes(Bytes::new().raw(token).frame()).request(SASL_AUTHENTICATE, 1, false))
 }
 
 /// Sends a Metadata request, and returns whether the next frame is its response.

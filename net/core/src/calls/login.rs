@@ -37,8 +37,8 @@ pub enum Exchange {
         token: Option<Box<Delegated>>,
     },
     /// The client's Kerberos ticket is valid, and it must prove that it knows the session key. The library's
-    /// state cannot be cloned, and only the connection locks it. `rest` limits the session.
-    Kerberos { mechanism: Mechanism, accepted: Arc<Mutex<Accepted>>, rest: Option<Duration> },
+    /// state cannot be cloned, and only the connection locks it. `deadline` ends the session.
+    Kerberos { mechanism: Mechanism, accepted: Arc<Mutex<Accepted>>, deadline: Option<Instant> },
     /// The client's token is invalid. The error was sent, and authentication fails once the client
     /// acknowledges it.
     Disbelieved { mechanism: Mechanism, why: String },

@@ -4,11 +4,12 @@
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::kerberos::KerberosListener;
-use engine::rt::Rt;
 use engine::rt::real::BlockingPool;
+use engine::rt::{Instant, Rt};
 use futures_util::future::{Either, select};
 use security::kerberos::{Accepted, Acceptor, Rejection, ReplayCache};
 
@@ -19,6 +20,7 @@ pub struct Kerberos {
     replays: Arc<ReplayCache>,
     /// Not shared with other listeners, so that clients cannot crowd out the nodes.
     pool: BlockingPool,
+    has_current_rules: AtomicBool,
 }
 
 /// A node's replay cache, in `dir`. The first login creates its file.
@@ -36,7 +38,19 @@ impl Kerberos {
     /// Blocks.
     pub fn load(settings: &KerberosListener, replays: Arc<ReplayCache>) -> Result<Self, String> {
         let acceptor = Acceptor::load(settings)?;
-        Ok(Self { acceptor, replays, pool: BlockingPool::new(ACCEPTING_THREADS, WAITING_MAX) })
+        let pool = BlockingPool::new(ACCEPTING_THREADS, WAITING_MAX);
+        Ok(Self { acceptor, replays, pool, has_current_rules: AtomicBool::new(false) })
+    }
+
+    /// Records that every core has the cluster's current metadata, and so its stored rules.
+    pub fn set_rules_current(&self) {
+        self.has_current_rules.store(true, Ordering::Release);
+    }
+
+    /// When a session must end whose rules are read now. Voters must log in before this node has the current
+    /// metadata, whose rules might reject the same principal.
+    pub fn session_deadline(&self, now: Instant) -> Option<Instant> {
+        (!self.has_current_rules.load(Ordering::Acquire)).then(|| now + SESSION_WHILE_STARTING)
     }
 
     /// See [`Acceptor::accept`].
@@ -63,3 +77,4 @@ const ACCEPTING_THREADS: usize = 4;
 /// Logins of one listener that wait for a thread.
 const WAITING_MAX: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
+const SESSION_WHILE_STARTING: Duration = Duration::from_secs(10);

@@ -150,6 +150,14 @@ impl Node {
             || self.own_tickets().next().is_some()
     }
 
+    /// What checks tickets, for each listener that offers GSSAPI.
+    pub fn kerberos(&self) -> impl Iterator<Item = &Kerberos> {
+        self.listeners
+            .iter()
+            .chain(&self.controller_listeners)
+            .filter_map(|it| it.kerberos.as_deref())
+    }
+
     fn own_tickets(&self) -> impl Iterator<Item = &OwnTickets> {
         self.to_brokers.tickets.iter().chain(&self.to_controllers.tickets)
     }

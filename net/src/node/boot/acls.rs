@@ -1,5 +1,5 @@
-//! Decides when a node's ACLs count as loaded: once every core has all that were committed when the
-//! node reached the quorum.
+//! Decides when a node's ACLs and stored Kerberos rules count as loaded: once every core has all that
+//! were committed when the node reached the quorum.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -7,16 +7,18 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
+use crate::core::Core;
 use crate::quorum::MetadataReplica;
 
-/// Marks the ACLs as loaded, now or once the node has caught up. Call it after the node's roles
+/// Marks them as loaded, now or once the node has caught up. Call it after the node's roles
 /// have started.
 pub(super) fn mark_when_loaded(replica: &Rc<MetadataReplica>) {
     let core = &replica.core;
+    let is_needed = core.authorizer.is_on() || core.node.kerberos().next().is_some();
     // No need to wait: by now a broker has applied the metadata up to its own registration, and the only
     // voter has applied its whole log.
-    if core.node.config.roles().broker || core.node.decides_alone() || !core.authorizer.is_on() {
-        return core.authorizer.set_loaded();
+    if core.node.config.roles().broker || core.node.decides_alone() || !is_needed {
+        return mark(core);
     }
     let replica = Rc::clone(replica);
     let loading = async move {
@@ -24,9 +26,14 @@ pub(super) fn mark_when_loaded(replica: &Rc<MetadataReplica>) {
             replica.core.rt.sleep(RETRY).await;
         }
         replica.waiting.settled().await;
-        replica.core.authorizer.set_loaded();
+        mark(&replica.core);
     };
     core.rt.spawn("acls", loading).detach();
+}
+
+fn mark(core: &Core) {
+    core.authorizer.set_loaded();
+    core.node.kerberos().for_each(|it| it.set_rules_current());
 }
 
 async fn has_caught_up(replica: &Rc<MetadataReplica>) -> bool {

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use config::logins::{Logins, Mechanism, MechanismKind};
+use engine::rt::Instant;
 use security::kerberos::Accepted;
 use security::oauth::{Bearer, OAuthError};
 use security::plain::{Credentials, PlainError};
@@ -43,8 +44,8 @@ pub(super) async fn step(
             };
             Ok(Step::Done { known, message })
         }
-        Exchange::Kerberos { mechanism, accepted, rest } => {
-            after_ticket(mechanism, &accepted, rest, message)
+        Exchange::Kerberos { mechanism, accepted, deadline } => {
+            after_ticket(cx, mechanism, &accepted, deadline, message)
         }
         Exchange::Disbelieved { mechanism, why } => {
             Err(Failed::new(String::new(), mechanism, &why))
@@ -79,8 +80,7 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
 /// GSSAPI: checks the client's Kerberos ticket.
 async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Failed> {
     let kerberos = cx.listener().kerberos.as_ref().expect("a listener with GSSAPI has a keytab");
-    // Voters must log in before there is metadata, whose rules might then reject the same principal.
-    let rest = cx.image().needs_bootstrap().then_some(SESSION_WITHOUT_METADATA);
+    let deadline = kerberos.session_deadline(cx.core.rt.now());
     let rules = cx.core.config().stored_kerberos_rules(&cx.listener().name);
     let outcome = kerberos.accept(&cx.core.rt, token, rules).await;
     let (accepted, message) = outcome.map_err(|it| Failed {
@@ -88,24 +88,32 @@ async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Fai
         ..Failed::new(it.principal, mechanism, &it.why)
     })?;
     let accepted = Arc::new(Mutex::new(accepted));
-    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted, rest }, message })
+    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted, deadline }, message })
 }
 
 /// As in Kafka, the session does not end with the ticket.
 fn after_ticket(
+    cx: &Cx,
     mechanism: Mechanism,
     accepted: &Arc<Mutex<Accepted>>,
-    rest: Option<Duration>,
+    deadline: Option<Instant>,
     message: &[u8],
 ) -> Result<Step, Failed> {
     let mut client = accepted.lock().unwrap_or_else(PoisonError::into_inner);
     let user = client.user.clone();
+    let now = cx.core.rt.now();
+    if deadline.is_some_and(|it| now >= it) {
+        let why = "the login began while this node was starting, and took too long";
+        return Err(Failed { is_retriable: true, ..Failed::new(user, mechanism, &why) });
+    }
     match client.step(message) {
         Ok(Some(message)) => {
-            let exchange = Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted), rest };
+            let exchange =
+                Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted), deadline };
             Ok(Step::Ask { exchange, message })
         }
         Ok(None) => {
+            let rest = deadline.map(|it| it.since(now));
             let known = Authenticated { user, mechanism, rest, by_token: false };
             Ok(Step::Done { known, message: Vec::new() })
         }
@@ -194,5 +202,4 @@ async fn delegated(
 
 /// Kafka's error challenge for an invalid OAUTHBEARER token.
 const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
-const SESSION_WITHOUT_METADATA: Duration = Duration::from_secs(10);
 const SALT_LEN: usize = 16;
