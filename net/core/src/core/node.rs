@@ -115,15 +115,16 @@ impl Node {
         *last = Some(published.clone());
     }
 
-    /// Reloads changed certificate files, and refreshes OAuth token keys and Kerberos tickets. Blocks.
-    pub fn renew_certificates(&self, config: &Config, now: Instant) {
+    /// Reloads changed certificate files, and refreshes OAuth token keys and the Kerberos tickets for `hosts`.
+    /// Blocks.
+    pub fn renew_certificates(&self, config: &Config, hosts: &[String], now: Instant) {
         for listener in self.listeners.iter().chain(&self.controller_listeners) {
             if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
                 certificates.refresh(tls);
             }
             listener.token_keys.iter().for_each(|it| it.refresh_in_background(now));
         }
-        self.own_tickets().for_each(|it| it.renew_all(now));
+        self.own_tickets().for_each(|it| it.renew_all(hosts, now));
         self.to_brokers.refresh(config.to_brokers());
         self.to_controllers.refresh(config.to_controllers());
         // With a controller listener, this certificate's expiry is already logged for that

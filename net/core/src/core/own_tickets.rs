@@ -18,6 +18,8 @@ use security::kerberos::{Initiator, Ticket};
 #[derive(Debug)]
 pub(crate) struct OwnTickets {
     login: KerberosLogin,
+    /// Requests a ticket from the KDC. Tests replace it.
+    request: fn(&KerberosLogin, &str) -> Result<Ticket, String>,
     /// These threads wait for the KDC.
     fetching: BlockingPool,
     /// These never do.
@@ -54,7 +56,13 @@ impl OwnTickets {
     pub(super) fn new(login: &KerberosLogin) -> Self {
         let [fetching, steps] =
             [FETCHING_THREADS, STEP_THREADS].map(|threads| BlockingPool::new(threads, HOSTS_MAX));
-        Self { login: login.clone(), fetching, steps, hosts: Mutex::default() }
+        Self {
+            login: login.clone(),
+            request: Ticket::fresh,
+            fetching,
+            steps,
+            hosts: Mutex::default(),
+        }
     }
 
     /// Begins a login at the host of this name, and also returns the first message.
@@ -91,12 +99,13 @@ impl OwnTickets {
         }
     }
 
-    /// Renews the valid tickets that are due, so that the next login needs no KDC, however late it comes.
-    pub(super) fn renew_all(&self, now: Instant) {
-        let hosts = lock(&self.hosts).clone();
-        for (name, host) in &hosts {
-            if lock(host).younger_than(USABLE_PERCENT, now).is_some() {
-                self.renew(host, name, now);
+    /// Renews the tickets that are due or expired, so that the next login needs no KDC, however late it comes.
+    /// Those for other hosts than `members` are left to expire.
+    pub(super) fn renew_all(&self, members: &[String], now: Instant) {
+        for name in members {
+            let host = lock(&self.hosts).get(name).cloned();
+            if let Some(host) = host {
+                self.renew(&host, name, now);
             }
         }
     }
@@ -123,8 +132,9 @@ impl OwnTickets {
         drop(host);
         if let Some(running) = running {
             let (host, login, name) = (Arc::clone(shared), self.login.clone(), name.to_owned());
+            let request = self.request;
             self.fetching.detach(move || {
-                fetch(&host, &login, &name, now);
+                store(&host, request(&login, &name), now);
                 drop(running);
             });
         }
@@ -152,9 +162,8 @@ impl OwnTickets {
     }
 }
 
-/// Blocks.
-fn fetch(host: &Mutex<Host>, login: &KerberosLogin, name: &str, now: Instant) {
-    let fetched = Ticket::fresh(login, name);
+/// Blocks, because it drops a ticket.
+fn store(host: &Mutex<Host>, fetched: Result<Ticket, String>, now: Instant) {
     let mut host = lock(host);
     match fetched {
         Ok(ticket) => {
@@ -190,3 +199,31 @@ const WAIT_MAX: Duration = Duration::from_millis(1500);
 /// Spares the KDC while a host rejects every ticket.
 const BETWEEN_RENEWALS: Duration = Duration::from_secs(5);
 const BETWEEN_RETRIES: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use config::kerberos::Tickets;
+
+    use super::*;
+
+    #[test]
+    fn the_timer_retries_without_a_usable_ticket_but_only_for_members() {
+        let login = KerberosLogin {
+            service: "kafka".to_owned(),
+            principal: None,
+            tickets: Tickets::Cache(None),
+        };
+        let tickets =
+            OwnTickets { request: |_, _| Err("no KDC".to_owned()), ..OwnTickets::new(&login) };
+        let [member, departed] = ["member", "departed"].map(|it| tickets.host(it).expect("room"));
+        for round in 0..3 {
+            let now = Instant::ZERO + BETWEEN_RETRIES * round;
+            tickets.renew_all(&["member".to_owned(), "never-called".to_owned()], now);
+            let (began, ended) = lock(&member).fetch.clone().expect("a fetch");
+            assert_eq!(began, now);
+            ended.recv().expect_err("it only disconnects");
+        }
+        assert!(lock(&departed).fetch.is_none());
+        assert_eq!(lock(&tickets.hosts).len(), 2);
+    }
+}

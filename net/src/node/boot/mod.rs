@@ -330,10 +330,19 @@ async fn serve(
 async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
         let (node, config, now) = (Arc::clone(&core.node), core.published().config, core.rt.now());
+        let hosts = member_hosts(&core);
         // Ignore a panic during the reload: it was logged, and the old certificates stay in use.
-        drop(core.rt.blocking(move || node.renew_certificates(&config, now)).await);
+        drop(core.rt.blocking(move || node.renew_certificates(&config, &hosts, now)).await);
         core.rt.sleep(certificates::REFRESH).await;
     }
+}
+
+/// The hosts of the registered brokers, and those at which this node expects controllers.
+fn member_hosts(core: &ApiCore) -> Vec<String> {
+    let image = core.image();
+    let brokers = image.brokers().iter().flat_map(|it| &it.endpoints);
+    let controllers = core.quorum.replica.get().map(|it| it.controllers()).unwrap_or_default();
+    brokers.map(|it| it.host.to_string()).chain(controllers.into_iter().map(|it| it.host)).collect()
 }
 
 fn start_tasks(core: &Rc<ApiCore>) {
