@@ -192,7 +192,8 @@ fn missing_service() -> String {
     format!("{SERVICE} is missing; set it to the first part of the brokers' principals, as kafka")
 }
 
-pub(crate) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+/// The key of the rules that map a principal to a user name.
+pub const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 pub(crate) const SERVICE: &str = "sasl.kerberos.service.name";
 /// Why a dynamic value of these two keys is rejected, or has no effect.
 pub(crate) const ONLY_AT_START: &str =

@@ -1,11 +1,15 @@
 //! A login that fails names its cause: in the node's log, or in our command's error.
 
+use std::process::Command;
+
 use super::tap::{AUTHENTICATION_FAILED, Tap, connect};
 use super::{
-    RULES, assert_logs_failure, assert_serves, server, single_node, with_keytab, with_tickets,
+    LIMIT, RULES, assert_logs_failure, assert_serves, server, single_node, with_keytab,
+    with_tickets,
 };
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, binary};
 use crate::support::kdc::{FOREIGN_REALM, Kdc, SERVICE};
+use crate::support::process;
 
 fn assert_rejects(kdc: &Kdc, node: &Broker, user: &str, cause: &str) {
     assert_eq!(Tap::start(kdc, user, node).log_in(&mut connect(node, 1)), AUTHENTICATION_FAILED);
@@ -61,4 +65,20 @@ fn our_commands_report_a_missing_ticket_and_a_kdc_that_is_down() {
     let error = with_keytab(&kdc, "alice", &server(&node), &["topic", "list"]).expect_failure();
     assert!(error.contains("KDC"), "{error}");
     assert_serves(&kdc, &node);
+}
+
+#[test]
+fn a_node_without_kerberos_rejects_malformed_dynamic_rules() {
+    let node = Broker::own(&[]);
+    for prefix in ["", "listener.name.plaintext."] {
+        let set = |rules: &str| {
+            let mut command = Command::new(binary());
+            command.args(["kafka-configs", "--bootstrap-server", node.address(), "--alter"]);
+            command.args(["--broker", "1", "--add-config", &format!("{prefix}{RULES}={rules}")]);
+            process::run(command, b"", LIMIT)
+        };
+        let error = set("[DEFAULT,wrong]").expect_failure();
+        assert!(error.contains("the rule `wrong` is invalid"), "{error}");
+        set("DEFAULT").expect_success();
+    }
 }

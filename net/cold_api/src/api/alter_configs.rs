@@ -17,6 +17,7 @@ use crate::core::certificates;
 use crate::error_codes::Failure;
 
 mod cordon;
+mod kerberos_rules;
 mod lockout;
 mod remainder;
 
@@ -64,7 +65,10 @@ pub(super) async fn alter(
 ) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
     for requested in resources {
-        let checked = check_stores(cx, &requested).await;
+        let mut checked = check_stores(cx, &requested).await;
+        if checked.is_ok() {
+            checked = kerberos_rules::check(cx, &requested).await;
+        }
         let checked = checked.and_then(|()| cordon::check(cx, &requested));
         let checked = checked.and_then(|()| lockout::check(cx, &requested));
         match checked.and_then(|()| check_backup_topics(cx, &requested)) {
@@ -137,19 +141,24 @@ fn check_backup_topics(cx: &Cx, requested: &AlterResource) -> Result<(), Failure
     Ok(())
 }
 
-/// The entries that the change sets or appends in the list `name`. Every mention of the key counts, because
-/// Kafka's controller accepts a repeated key.
+/// The entries that the change sets or appends in the list `name`.
 fn added<'a>(change: &'a ConfigsChange, name: &str) -> Vec<&'a str> {
+    new_values(change, &|key| key == name).into_iter().flat_map(entries).collect()
+}
+
+/// The values that the change sets or appends for some keys. Every mention of a key counts, because Kafka's
+/// controller accepts a repeated key.
+fn new_values<'a>(change: &'a ConfigsChange, is_wanted: &dyn Fn(&str) -> bool) -> Vec<&'a str> {
     let adds = |op: i8| matches!(Op::from_id(op), Some(Op::Set | Op::Append));
     let values: Vec<&Option<String>> = match change {
         ConfigsChange::Replace(all) => {
-            all.iter().filter(|it| it.0 == name).map(|it| &it.1).collect()
+            all.iter().filter(|it| is_wanted(&it.0)).map(|it| &it.1).collect()
         }
         ConfigsChange::Incremental(all) => {
-            all.iter().filter(|it| it.0 == name && adds(it.1)).map(|it| &it.2).collect()
+            all.iter().filter(|it| is_wanted(&it.0) && adds(it.1)).map(|it| &it.2).collect()
         }
     };
-    values.into_iter().flatten().flat_map(|list| entries(list)).collect()
+    values.into_iter().flatten().map(String::as_str).collect()
 }
 
 fn entries(list: &str) -> impl Iterator<Item = &str> {
