@@ -7,7 +7,7 @@ use std::{fs, thread};
 use super::tap::{
     AUTHENTICATION_FAILED, Tap, authenticate, body, connect, handshake, is_served, send,
 };
-use super::{LIMIT, assert_logs_failure, assert_serves, single_node};
+use super::{LIMIT, assert_logs_failure, assert_serves, server, single_node, with_tickets};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::kdc::Kdc;
@@ -54,6 +54,8 @@ fn a_replay_cache_that_cannot_be_written_stops_no_login_and_admits_no_replay() {
     node.restart();
     let token = used_token(&kdc, &node);
     eventually("a warning", LIMIT, || node.log().contains("replay cache").then_some(()));
+    let status = with_tickets(&kdc, "alice", &server(&node), &["status"]).out;
+    assert!(status.contains("Kerberos replay cache"), "{status}");
     assert_is_replay(&node, &token);
     assert_serves(&kdc, &node);
 }

@@ -53,6 +53,11 @@ impl Kerberos {
         (!self.has_current_rules.load(Ordering::Acquire)).then(|| now + SESSION_WHILE_STARTING)
     }
 
+    /// See [`ReplayCache::failure`].
+    pub fn replay_cache_failure(&self) -> Option<&str> {
+        self.replays.failure()
+    }
+
     /// See [`Acceptor::accept`].
     pub async fn accept(
         self: &Arc<Self>,

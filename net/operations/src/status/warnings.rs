@@ -18,6 +18,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         );
         problems.extend(failed_replicas(survey, facts));
         problems.extend(certificate(facts, now_ms));
+        problems.extend(replay_cache(facts));
     }
     problems.extend(registry(survey));
     problems.extend(older_leaders(survey));
@@ -183,6 +184,15 @@ fn certificate(facts: &Facts, now_ms: i64) -> Option<Problem> {
     let text = format!("the certificate of node {} for {} {when}", facts.node_id, first.listener);
     let fix = "replace its file, which the node reloads; see odradek secure node --help";
     Some(level.problem("certificate", text, fix))
+}
+
+fn replay_cache(facts: &Facts) -> Option<Problem> {
+    let (id, why) = (facts.node_id, facts.node.replay_cache_failure.as_ref()?);
+    let text = format!("node {id} keeps its Kerberos replay cache only in memory: {why}");
+    let fix = format!(
+        "make odradek-replay-cache in the metadata directory writable, and restart node {id}"
+    );
+    Some(Level::Warning.problem("replay-cache", text, fix))
 }
 
 /// The version of a node that has responded.

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{OnceLock, PoisonError, RwLock};
 
 use gssapi::Error;
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -21,6 +21,8 @@ pub struct ReplayCache {
     path: PathBuf,
     /// Each use holds the read lock, so that no token is noted in the file after that was copied.
     memory: RwLock<Option<File>>,
+    /// Outside the lock, which is held while a disk hangs.
+    failure: OnceLock<String>,
     report_move: fn(&Path, &str),
 }
 
@@ -28,7 +30,18 @@ impl ReplayCache {
     /// `report_move` gets the file and its error when the cache moves to memory.
     #[must_use]
     pub fn new(dir: &Path, report_move: fn(&Path, &str)) -> Self {
-        Self { path: dir.join("odradek-replay-cache"), memory: RwLock::default(), report_move }
+        Self {
+            path: dir.join("odradek-replay-cache"),
+            memory: RwLock::default(),
+            failure: OnceLock::new(),
+            report_move,
+        }
+    }
+
+    /// The file's error, if the cache has moved to memory. Never blocks.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
     }
 
     /// Calls `accept` with the library's name for the cache, and again if the cache had to move.
@@ -59,7 +72,7 @@ impl ReplayCache {
                 let len = file.metadata()?.len().min(COPIED_BYTES_MAX);
                 io::copy(&mut file.take(len), copy)
             });
-            (self.report_move)(&self.path, &why.to_string());
+            (self.report_move)(&self.path, self.failure.get_or_init(|| why.to_string()).as_str());
         }
         Ok(())
     }

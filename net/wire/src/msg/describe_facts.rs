@@ -263,6 +263,8 @@ wire! {
         default_min_isr: i32 = -1,
         certificates: Vec<CertificateFacts>,
         ignored_settings: Vec<IgnoredSettings>,
+        /// Why the Kerberos replay cache has moved to memory.
+        replay_cache_failure: Option<String> [0.., tag 0] = None,
     }
 
     /// The certificate of a listener.

@@ -304,6 +304,7 @@ fn node(core: &ApiCore) -> NodeFacts {
         keys: keys.into_iter().map(str::to_owned).collect(),
         reason: reason.to_owned(),
     });
+    let replay_cache_failure = core.node.kerberos().find_map(|it| it.replay_cache_failure());
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: core.node.cluster_id.clone(),
@@ -317,6 +318,7 @@ fn node(core: &ApiCore) -> NodeFacts {
         metadata_offset: core.image().provenance().end.0,
         certificates: certificates.collect(),
         ignored_settings: ignored.collect(),
+        replay_cache_failure: replay_cache_failure.map(str::to_owned),
     }
 }
 
