@@ -120,8 +120,9 @@ impl Conn {
         let strange = || match tls {
             Some(_) => format!("{host_port} does not answer as a Kafka broker does"),
             None => format!(
-                "{host_port} does not answer as a Kafka broker does; if it wants TLS, give \
-                 --command-config. It may also be at its limit of connections"
+                "{host_port} does not answer as a Kafka broker does; if it wants TLS, set \
+                 security.protocol to SSL or SASL_SSL in the file for --command-config. \
+                 It may also be at its limit of connections"
             ),
         };
         conn.exchange(&greeting).map_err(|error| match is_timeout(&error) {

@@ -68,7 +68,7 @@ fn a_new_user_has_a_safe_broker_at_once() {
     let wrong = odradek(&[&["topic", "list"], &as_alice[..]].concat(), Some("his"), "");
     assert!(wrong.expect_failure().contains("cannot log in"));
     let stranger = odradek(&["topic", "list", "--bootstrap-server", &server], None, "");
-    assert!(stranger.expect_failure().contains("if it wants TLS"));
+    assert!(stranger.expect_failure().contains("if it wants TLS, set security.protocol"));
 
     if !Need::Kcat.is_missing() {
         let mut kcat = Command::new("kcat");

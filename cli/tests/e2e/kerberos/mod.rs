@@ -103,7 +103,8 @@ fn assert_serves(kdc: &Kdc, node: &Broker) {
 /// Waits for the warning about a failed login that names this cause.
 fn assert_logs_failure(node: &Broker, cause: &str) {
     let is_it = |line: &str| {
-        line.contains("could not log in as")
+        line.contains("could not log in ")
+            && !line.contains("as \"\"")
             && line.split_once("by GSSAPI: ").is_some_and(|(_, why)| why.contains(cause))
     };
     eventually(cause, LIMIT, || node.log().lines().any(is_it).then_some(()));

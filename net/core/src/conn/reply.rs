@@ -54,7 +54,7 @@ pub enum RequestError {
     #[error("requested SASL mechanism {requested:?}; this listener offers {offered}{}", if .requested == "GSSAPI" { KERBEROS } else { "" })]
     UnknownMechanism { requested: String, offered: String },
     /// Authentication failed.
-    #[error("could not log in as {user:?} by {mechanism}: {why}")]
+    #[error("could not log in{} by {mechanism}: {why}", as_user(.user))]
     LoginFailed { user: String, mechanism: &'static str, why: String },
     /// A Produce with acks=0 failed. It gets no response, so only closing the connection notifies the client.
     #[error("sent a Produce with acks=0 that failed: {0}")]
@@ -65,6 +65,11 @@ pub enum RequestError {
     /// The response cannot be encoded in its version: a bug in this program.
     #[error("sent a request whose response could not be encoded: {0}")]
     Unencodable(#[from] wire::error::EncodeError),
+}
+
+/// A login may fail before its user is known.
+fn as_user(user: &str) -> String {
+    if user.is_empty() { String::new() } else { format!(" as {user:?}") }
 }
 
 /// An encoded response, and the record bytes to insert into it when it is sent. It is boxed because it passes

@@ -303,9 +303,12 @@ fn no_response(error: &PeerError) -> Setback {
                  address at which clients reach a running node"
             )))
         }
+        // It names its own cause, such as a wrong password or a KDC that is down.
+        PeerError::Stranger { .. } => Setback::Later(error.to_string()),
         _ => Setback::Later(format!(
-            "{error}; if that node needs TLS or a login, start this one with settings from \
-             `odradek secure node`"
+            "{error}; if that node needs TLS or a login, give this one the same security settings, \
+             with its own certificate or Kerberos keytab (if `odradek secure` set up the cluster, \
+             `odradek secure node` writes them)"
         )),
     }
 }
@@ -332,3 +335,17 @@ const AGAIN: Duration = Duration::from_millis(200);
 const QUIET: Duration = Duration::from_secs(1);
 /// The time between two warnings.
 const LONG: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::{Endpoint, PeerError, no_response};
+
+    #[test]
+    fn the_advice_fits_a_cluster_with_kerberos() {
+        let endpoint = Endpoint { host: "h".to_owned(), port: 1 };
+        let closed = PeerError::Closed { endpoint: endpoint.clone(), reason: String::new() };
+        assert!(no_response(&closed).rank().1.contains("Kerberos keytab"));
+        let failed = PeerError::Stranger { endpoint, reason: "check the KDC".to_owned() };
+        assert_eq!(no_response(&failed).rank().1, "cannot log in at h:1: check the KDC");
+    }
+}
