@@ -7,12 +7,13 @@
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use engine::rt::{Instant, Rt};
+use futures_util::future::{Either, select};
 use slab::Slab;
 
 /// The deadlines of one core.
@@ -119,6 +120,18 @@ impl Drop for Deadline {
         if let Some(place) = self.place {
             self.of.waiting.borrow_mut().remove(place);
         }
+    }
+}
+
+/// The output of `task`; `None` if it times out. It sets a timer of the runtime, unlike a [`Deadline`].
+pub(crate) async fn within<T>(
+    rt: &Rt,
+    timeout: Duration,
+    task: impl Future<Output = T>,
+) -> Option<T> {
+    match select(pin!(task), pin!(rt.sleep(timeout))).await {
+        Either::Left((outcome, _)) => Some(outcome),
+        Either::Right(_) => None,
     }
 }
 

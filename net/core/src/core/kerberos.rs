@@ -2,7 +2,6 @@
 //! flood of logins delays no core and no disk.
 
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,8 +9,9 @@ use std::time::Duration;
 use config::kerberos::KerberosListener;
 use engine::rt::real::BlockingPool;
 use engine::rt::{Instant, Rt};
-use futures_util::future::{Either, select};
 use security::kerberos::{Accepted, Acceptor, Rejection, ReplayCache};
+
+use crate::core::deadlines::within;
 
 /// The Kerberos logins of one listener; all cores share it.
 #[derive(Debug)]
@@ -67,10 +67,10 @@ impl Kerberos {
     ) -> Result<(Accepted, Vec<u8>), Rejection> {
         let (this, token) = (Arc::clone(self), token.to_vec());
         let accept = move || this.acceptor.accept(&token, &this.replays, stored_rules.as_deref());
-        let why = match select(pin!(self.pool.run(accept)), rt.sleep(TIMEOUT)).await {
-            Either::Left((Ok(outcome), _)) => return outcome,
-            Either::Left((Err(why), _)) => why,
-            Either::Right(_) => format!(
+        let why = match within(rt, TIMEOUT, self.pool.run(accept)).await {
+            Some(Ok(outcome)) => return outcome,
+            Some(Err(why)) => why,
+            None => format!(
                 "timeout after {TIMEOUT:?}; check the disks of the keytab and of the replay cache"
             ),
         };

@@ -4,7 +4,6 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
 use std::io;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use std::time::Duration;
 use engine::buf::{FramePool, Slice};
 use engine::rt::Rt;
 use futures_util::future::LocalBoxFuture;
-use futures_util::future::{Either, select};
 use futures_util::lock::Mutex;
 use wire::client::{Client, ClientError, Sent, Versions, response_length};
 use wire::msg::api_versions::ApiVersionsResponse;
@@ -24,6 +22,7 @@ use super::incoming::{Incoming, RecordsMemory, SplitRecords};
 use super::login::Login;
 use crate::conn::socket::Socket;
 use crate::core::certificates::Outgoing;
+use crate::core::deadlines::within;
 
 /// The options for opening a connection.
 #[derive(Clone)]
@@ -400,14 +399,6 @@ impl Channel {
     fn failed(&self, error: ClientError) -> PeerError {
         self.broken.set(true);
         self.protocol(error)
-    }
-}
-
-/// The output of `task`; `None` if it times out.
-async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(task), pin!(rt.sleep(timeout))).await {
-        Either::Left((outcome, _)) => Some(outcome),
-        Either::Right(_) => None,
     }
 }
 
