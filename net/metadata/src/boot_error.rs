@@ -51,10 +51,18 @@ pub enum BootError {
         reason: String,
     },
     /// The library, a keytab or a rule cannot be used.
-    #[error("{user} cannot use Kerberos: {reason}")]
+    #[error("the listener {listener} cannot use Kerberos: {reason}")]
     Kerberos {
-        /// A listener, or the connections to other nodes.
-        user: String,
+        /// The listener's name.
+        listener: String,
+        /// What is wrong, and the remedy.
+        reason: String,
+    },
+    /// The certificates or the keytab with which this node connects to others cannot be used.
+    #[error("connections to {to}: {reason}")]
+    Outgoing {
+        /// Brokers or controllers.
+        to: &'static str,
         /// What is wrong, and the remedy.
         reason: String,
     },
@@ -114,9 +122,11 @@ impl BootError {
             | Self::Removed(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,
-            Self::Tls { .. } | Self::TokenKeys { .. } | Self::Kerberos { .. } | Self::Join(_) => {
-                ExitCode::Usage
-            }
+            Self::Tls { .. }
+            | Self::TokenKeys { .. }
+            | Self::Kerberos { .. }
+            | Self::Outgoing { .. }
+            | Self::Join(_) => ExitCode::Usage,
             Self::Bind { .. } => ExitCode::Bind,
             Self::Adopt(_) | Self::Cluster(_) | Self::Unclean(_) => ExitCode::Failed,
         }

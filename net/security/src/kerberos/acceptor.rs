@@ -6,6 +6,7 @@ use config::kerberos::KerberosListener;
 use gssapi::{Context, Credentials, Library, Usage};
 
 use super::rules::KEY as RULES;
+use super::stored_rules::StoredRules;
 use super::{
     NO_PROTECTION, NameRules, ReplayCache, causes, check_keytab, check_protection, load_library,
     located,
@@ -17,6 +18,7 @@ pub struct Acceptor {
     library: Arc<Library>,
     settings: KerberosListener,
     rules: NameRules,
+    stored: StoredRules,
     default_realm: String,
 }
 
@@ -65,7 +67,13 @@ impl Acceptor {
         if settings.rules.is_empty() {
             return Err(format!("{RULES} is empty, which admits nobody; set it to DEFAULT"));
         }
-        Ok(Self { library, settings: settings.clone(), rules, default_realm })
+        Ok(Self {
+            library,
+            settings: settings.clone(),
+            rules,
+            stored: StoredRules::default(),
+            default_realm,
+        })
     }
 
     /// Checks a client's first message against the keytab as it is now, and also returns the response. Blocks.
@@ -94,8 +102,9 @@ impl Acceptor {
         let invalid =
             |error| Rejection::new(causes::of_token(&error, own), causes::is_retriable(&error));
         let (mut context, principal, proof) = accepted.map_err(invalid)??;
-        let user = stored_rules.map(NameRules::read).transpose().and_then(|stored| {
-            stored.as_ref().unwrap_or(&self.rules).apply(&principal, &self.default_realm)
+        let stored = stored_rules.map(|it| self.stored.compiled(it)).transpose();
+        let user = stored.and_then(|stored| {
+            stored.as_deref().unwrap_or(&self.rules).apply(&principal, &self.default_realm)
         });
         let origin = stored_rules.map_or("", |_| STORED);
         let user =

@@ -16,13 +16,15 @@ mod causes;
 mod initiator;
 mod replay_cache;
 mod rules;
+mod stored_rules;
 mod ticket;
 
 pub use self::acceptor::{Accepted, Acceptor, Rejection};
 pub use self::initiator::Initiator;
 pub use self::replay_cache::ReplayCache;
 pub use self::rules::NameRules;
-pub use self::ticket::{Ticket, check_login};
+pub use self::ticket::Ticket;
+pub(crate) use self::ticket::check_login;
 
 use std::ffi::OsString;
 use std::path::Path;

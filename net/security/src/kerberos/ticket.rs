@@ -79,7 +79,7 @@ impl Ticket {
 ///
 /// # Errors
 /// If the library or the principal's key is missing.
-pub fn check_login(login: &KerberosLogin) -> Result<(), String> {
+pub(crate) fn check_login(login: &KerberosLogin) -> Result<(), String> {
     let library = load_library()?;
     match (&login.tickets, &login.principal) {
         (Tickets::Keytab(keytab), Some(principal)) => check_keytab(&library, keytab, principal),

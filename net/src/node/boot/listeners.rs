@@ -9,7 +9,7 @@ use config::Config;
 use config::client::ClientSecurity;
 use config::listener::Advertised;
 use engine::rt::{Listener, Rt};
-use security::kerberos::{ReplayCache, check_login};
+use security::kerberos::ReplayCache;
 
 use super::BootError;
 use crate::core::certificates::{Certificates, Outgoing};
@@ -23,15 +23,10 @@ pub(super) async fn outgoing(
     settings: &ClientSecurity,
     to: &'static str,
 ) -> Result<Arc<Outgoing>, BootError> {
-    if let Some(login) = settings.login.as_ref().and_then(|it| it.kerberos.clone()) {
-        let checked = rt.blocking(move || check_login(&login)).await;
-        let failed = |reason| BootError::Kerberos { user: format!("connections to {to}"), reason };
-        checked.unwrap_or_else(|panicked| Err(panicked.to_string())).map_err(failed)?;
-    }
     let settings = settings.clone();
     let loaded = rt.blocking(move || Outgoing::load(&settings)).await;
     let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
-    let failed = |reason| BootError::Tls { listener: format!("connections to {to}"), reason };
+    let failed = |reason| BootError::Outgoing { to, reason };
     Ok(Arc::new(loaded.map_err(failed)?))
 }
 
@@ -121,7 +116,7 @@ async fn kerberos(
     let replays = Arc::clone(replays);
     let loaded = rt.blocking(move || Kerberos::load(&settings, replays)).await;
     let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
-    let failed = |reason| BootError::Kerberos { user: format!("the listener {listener}"), reason };
+    let failed = |reason| BootError::Kerberos { listener: listener.to_owned(), reason };
     Ok(Some(Arc::new(loaded.map_err(failed)?)))
 }
 
