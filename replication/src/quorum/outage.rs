@@ -13,6 +13,8 @@ pub struct Reach {
     pub voters: usize,
     /// The voters that do not respond, and why.
     pub unreachable: Vec<(BrokerId, String)>,
+    /// Whether this node could not log in at one of those.
+    pub has_failed_login: bool,
 }
 
 impl Reach {
@@ -84,7 +86,7 @@ impl Outage {
         } else {
             let why = reach.unreachable.iter().map(|(id, why)| format!("voter {id}: {why}"));
             // A voter at which a login fails is running, so it is not lost.
-            let advice = match reach.unreachable.iter().any(|(_, why)| why.contains(LOGIN_FAILED)) {
+            let advice = match reach.has_failed_login {
                 true => "repair this node's login at the other voters",
                 false => {
                     "start the other voters, or run `odradek quorum recover` if they are lost for good"
@@ -99,8 +101,6 @@ impl Outage {
     }
 }
 
-/// How the error of a failed login at another node begins.
-const LOGIN_FAILED: &str = "cannot log in at ";
 /// How long a node may be without a controller before it checks why.
 const FAILOVER: Duration = Duration::from_secs(3);
 /// How long a majority may take to elect a leader, split votes included.
@@ -116,7 +116,7 @@ mod tests {
     /// voters.
     fn warnings(outage: &mut Outage, seconds: std::ops::Range<u64>, down: &[i32]) -> Vec<String> {
         let unreachable = down.iter().map(|id| (BrokerId(*id), "refused".to_owned())).collect();
-        let reach = Reach { voters: 3, unreachable };
+        let reach = Reach { voters: 3, unreachable, has_failed_login: false };
         let warn = |now| outage.lasts(now).then(|| outage.probed(now, &reach, "no leader"))?;
         seconds.map(at).filter_map(warn).collect()
     }
@@ -127,8 +127,9 @@ mod tests {
 
     #[test]
     fn a_failed_login_is_no_reason_for_a_recovery() {
-        let unreachable = vec![(BrokerId(2), "cannot log in at h:1: no KDC".to_owned())];
-        let line = Outage::default().probed(at(9), &Reach { voters: 2, unreachable }, "");
+        let unreachable = vec![(BrokerId(2), "no KDC".to_owned())];
+        let reach = Reach { voters: 2, unreachable, has_failed_login: true };
+        let line = Outage::default().probed(at(9), &reach, "");
         assert!(line.is_some_and(|it| it.contains("repair") && !it.contains("recover")));
     }
 

@@ -16,7 +16,7 @@ use wire::msg::api_versions::ApiVersionsRequest;
 
 use super::{MetadataReplica, monotonic};
 use crate::core::deadlines::millis;
-use crate::peer::Peers;
+use crate::peer::{PeerError, Peers};
 
 /// The result of the last probe, while there is no active controller.
 #[derive(Default)]
@@ -83,8 +83,13 @@ impl MetadataReplica {
         let peers = &Peers::new(&self.core.rt, node.id.0.to_string(), &node.to_controllers);
         let others = voters.iter().filter(|id| **id != node.id);
         let probes = others.map(async |id| Some((*id, self.probe(peers, *id).await.err()?)));
-        let unreachable = join_all(probes).await.into_iter().flatten().collect();
-        Reach { voters: voters.len(), unreachable }
+        let mut reach = Reach { voters: voters.len(), ..Reach::default() };
+        for (id, error) in join_all(probes).await.into_iter().flatten() {
+            reach.has_failed_login |= matches!(error, Some(PeerError::Stranger { .. }));
+            let why = error.map_or("its address is unknown".to_owned(), |it| it.to_string());
+            reach.unreachable.push((id, why));
+        }
+        reach
     }
 
     fn fetching_voters(&self, quorum: &QuorumDescription) -> Reach {
@@ -93,18 +98,19 @@ impl MetadataReplica {
         let silent =
             quorum.voters.iter().filter(|it| it.last_fetch_ms.is_none_or(|at| at < since_ms));
         let unreachable = silent.map(|it| (it.id, "it does not fetch".to_owned())).collect();
-        Reach { voters: quorum.voters.len(), unreachable }
+        Reach { voters: quorum.voters.len(), unreachable, has_failed_login: false }
     }
 
-    async fn probe(&self, peers: &Peers, voter: BrokerId) -> Result<(), String> {
-        let endpoint = self.address_of(voter).ok_or("its address is unknown")?;
+    /// The error is `None` if the voter's address is unknown.
+    async fn probe(&self, peers: &Peers, voter: BrokerId) -> Result<(), Option<PeerError>> {
+        let Some(endpoint) = self.address_of(voter) else { return Err(None) };
         let request = ApiVersionsRequest {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
             ..Default::default()
         };
         let response = peers.ask(&endpoint, &request, PROBE_TIMEOUT).await;
-        response.map(drop).map_err(|error| error.to_string())
+        response.map(drop).map_err(Some)
     }
 
     /// How long leader and follower may not hear from each other before an election begins.
