@@ -115,15 +115,16 @@ impl Node {
         *last = Some(published.clone());
     }
 
-    /// Reloads changed certificate files, and refreshes OAuth token keys and Kerberos tickets. Blocks.
-    pub fn renew_certificates(&self, config: &Config, now: Instant) {
+    /// Reloads changed certificate files, and refreshes OAuth token keys and the Kerberos tickets for `hosts`.
+    /// Blocks.
+    pub fn renew_certificates(&self, config: &Config, hosts: &[String], now: Instant) {
         for listener in self.listeners.iter().chain(&self.controller_listeners) {
             if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
                 certificates.refresh(tls);
             }
             listener.token_keys.iter().for_each(|it| it.refresh_in_background(now));
         }
-        self.own_tickets().for_each(|it| it.renew_all(now));
+        self.own_tickets().for_each(|it| it.renew_all(hosts, now));
         self.to_brokers.refresh(config.to_brokers());
         self.to_controllers.refresh(config.to_controllers());
         // With a controller listener, this certificate's expiry is already logged for that
@@ -148,6 +149,14 @@ impl Node {
         listeners.any(|listener| listener.tls.is_some() || listener.token_keys.is_some())
             || self.config.to_controllers().tls.is_some()
             || self.own_tickets().next().is_some()
+    }
+
+    /// What checks tickets, for each listener that offers GSSAPI.
+    pub fn kerberos(&self) -> impl Iterator<Item = &Kerberos> {
+        self.listeners
+            .iter()
+            .chain(&self.controller_listeners)
+            .filter_map(|it| it.kerberos.as_deref())
     }
 
     fn own_tickets(&self) -> impl Iterator<Item = &OwnTickets> {
