@@ -7,7 +7,7 @@ fn produce(c: &mut Criterion) {
     for partitions in [1, 100] {
         let mut op = codec::decode_produce(partitions);
         c.bench_function(&format!("decode/produce/{partitions}"), |b| b.iter(|| op.run()));
-        let mut op = codec::encode_produce_answer(partitions);
+        let mut op = codec::encode_produce_response(partitions);
         c.bench_function(&format!("encode/produce/{partitions}"), |b| b.iter(|| op.run()));
     }
 }
@@ -16,7 +16,7 @@ fn fetch(c: &mut Criterion) {
     for partitions in [1, 10, 100] {
         let mut op = codec::decode_fetch(partitions);
         c.bench_function(&format!("decode/fetch/{partitions}"), |b| b.iter(|| op.run()));
-        let mut op = codec::encode_fetch_answer(partitions.unsigned_abs());
+        let mut op = codec::encode_fetch_response(partitions.unsigned_abs());
         c.bench_function(&format!("encode/fetch/{partitions}"), |b| b.iter(|| op.run()));
     }
 }

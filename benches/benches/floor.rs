@@ -29,7 +29,7 @@ use engine::rt::{File, OpenMode, Rt, Stream};
 struct Case {
     what: &'static str,
     request: usize,
-    answer: usize,
+    response: usize,
     connections: usize,
     /// Requests in flight per connection.
     depth: usize,
@@ -41,7 +41,7 @@ const CASES: [Case; 5] = [
     Case {
         what: "100 B in, 60 B out",
         request: 100,
-        answer: 60,
+        response: 60,
         connections: 4,
         depth: 32,
         durable: false,
@@ -49,7 +49,7 @@ const CASES: [Case; 5] = [
     Case {
         what: "100 B in, durable",
         request: 100,
-        answer: 60,
+        response: 60,
         connections: 4,
         depth: 32,
         durable: true,
@@ -57,7 +57,7 @@ const CASES: [Case; 5] = [
     Case {
         what: "4 KiB in, 60 B out",
         request: 4 << 10,
-        answer: 60,
+        response: 60,
         connections: 4,
         depth: 8,
         durable: false,
@@ -65,7 +65,7 @@ const CASES: [Case; 5] = [
     Case {
         what: "4 KiB in, durable",
         request: 4 << 10,
-        answer: 60,
+        response: 60,
         connections: 4,
         depth: 8,
         durable: true,
@@ -73,7 +73,7 @@ const CASES: [Case; 5] = [
     Case {
         what: "100 B in, 1 MiB out",
         request: 100,
-        answer: 1 << 20,
+        response: 1 << 20,
         connections: 2,
         depth: 2,
         durable: false,
@@ -130,7 +130,7 @@ impl Journal {
 
 async fn serve(stream: Stream, case: Case, journal: Option<Rc<Journal>>) {
     let mut buf = vec![0; case.request * case.depth + case.request];
-    let answers = vec![7; case.answer * case.depth];
+    let responses = vec![7; case.response * case.depth];
     let mut have = 0;
     loop {
         match stream.recv(&mut buf[have..]).await {
@@ -144,7 +144,7 @@ async fn serve(stream: Stream, case: Case, journal: Option<Rc<Journal>>) {
         if let Some(journal) = &journal {
             journal.commit(&buf[..whole * case.request]).await;
         }
-        if stream.send(&[&answers[..whole * case.answer]]).await.is_err() {
+        if stream.send(&[&responses[..whole * case.response]]).await.is_err() {
             return;
         }
         buf.copy_within(whole * case.request..have, 0);
@@ -185,18 +185,18 @@ async fn core(rt: Rt, case: Case, dir: Arc<std::path::PathBuf>, up: mpsc::Sender
     }
 }
 
-fn client(address: SocketAddr, case: Case, stop: &AtomicBool, answered: &AtomicU64) {
+fn client(address: SocketAddr, case: Case, stop: &AtomicBool, responded: &AtomicU64) {
     let mut stream = TcpStream::connect(address).expect("a server");
     stream.set_nodelay(true).expect("a socket");
     let requests = vec![1; case.request * case.depth];
-    let mut answers = vec![0; case.answer * case.depth];
+    let mut responses = vec![0; case.response * case.depth];
     stream.write_all(&requests).expect("a server");
     let mut have = 0;
     while !stop.load(Ordering::Relaxed) {
-        have += stream.read(&mut answers).expect("a server");
-        let whole = have / case.answer;
-        have -= whole * case.answer;
-        answered.fetch_add(whole as u64, Ordering::Relaxed);
+        have += stream.read(&mut responses).expect("a server");
+        let whole = have / case.response;
+        have -= whole * case.response;
+        responded.fetch_add(whole as u64, Ordering::Relaxed);
         // Send a new request for each response at once, as a pipelining client does.
         stream.write_all(&requests[..whole * case.request]).expect("a server");
     }
@@ -232,19 +232,19 @@ fn main() {
         // The cores run until the process ends; those of earlier cases are idle.
         std::mem::forget(real::start(mains.collect()).expect("a machine for it"));
         let addresses: Vec<_> = addresses.iter().take(CORES).collect();
-        let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let (stop, responded) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         for nth in 0..case.connections {
-            let (stop, answered) = (stop.clone(), answered.clone());
+            let (stop, responded) = (stop.clone(), responded.clone());
             let address = addresses[nth % CORES];
-            thread::spawn(move || client(address, case, &stop, &answered));
+            thread::spawn(move || client(address, case, &stop, &responded));
         }
         thread::sleep(WARM_UP);
-        let (began, cpu, before) = (Instant::now(), cpu_ns(), answered.load(Ordering::Relaxed));
+        let (began, cpu, before) = (Instant::now(), cpu_ns(), responded.load(Ordering::Relaxed));
         thread::sleep(MEASURED);
-        let requests = (answered.load(Ordering::Relaxed) - before) as f64;
+        let requests = (responded.load(Ordering::Relaxed) - before) as f64;
         let (seconds, cpu) = (began.elapsed().as_secs_f64(), (cpu_ns() - cpu) as f64);
         stop.store(true, Ordering::Relaxed);
-        let mb_s = requests * (case.request + case.answer) as f64 / seconds / 1e6;
+        let mb_s = requests * (case.request + case.response) as f64 / seconds / 1e6;
         println!(
             "{:<22} {:>12.0} {mb_s:>10.0} {:>18.2}",
             case.what,

@@ -23,12 +23,12 @@ fn hops(c: &mut Criterion) {
     for under_way in [1_u64, 16, 128] {
         let mut ports = mesh::<[u64; 16]>(2, 1024);
         let (theirs, ours) = (ports.pop().expect("of two"), ports.pop().expect("of two"));
-        let answering = |_| async move {
+        let responding = |_| async move {
             while let Some((from, message)) = theirs.recv().await {
                 theirs.send(from, message).await.expect("the other core runs");
             }
         };
-        let asking = move |_, jobs: odradek_benches::real::Jobs| async move {
+        let requesting = move |_, jobs: odradek_benches::real::Jobs| async move {
             let there_and_back = async || {
                 for at in 0..under_way {
                     ours.send(CoreId(1), [at; 16]).await.expect("the other core runs");
@@ -39,7 +39,7 @@ fn hops(c: &mut Criterion) {
             };
             jobs.each(there_and_back, async || ()).await;
         };
-        let cores = Cores::two(asking, answering);
+        let cores = Cores::two(requesting, responding);
         group.throughput(Throughput::Elements(under_way));
         let name = format!("there_and_back/{under_way}");
         group.bench_function(name, |b| b.iter_custom(|repeats| cores.time(repeats)));

@@ -28,21 +28,21 @@ fn node(c: &mut Criterion) {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
         let (node, addr) = Node::start(dir.path());
         let mut client = Client::connect(addr);
-        client.ask(&create(partitions));
+        client.call(&create(partitions));
 
         let produce = produce(partitions);
-        client.ask(&produce);
+        client.call(&produce);
         group.throughput(Throughput::Bytes(produce.len() as u64));
         let name = format!("produce/{partitions}x{RECORDS}x{VALUE_BYTES}B");
-        group.bench_function(name, |b| b.iter(|| client.ask(&produce)));
+        group.bench_function(name, |b| b.iter(|| client.call(&produce)));
 
         let fetch = fetch(partitions);
-        let len = client.ask(&fetch);
+        let len = client.call(&fetch);
         let records = partitions.unsigned_abs() as usize * RECORDS * VALUE_BYTES;
-        assert!(len > records, "an answer of {len} bytes, with {records} of values in it");
+        assert!(len > records, "a response of {len} bytes, with {records} of values in it");
         group.throughput(Throughput::Bytes(len as u64));
         let name = format!("fetch/{partitions}x{RECORDS}x{VALUE_BYTES}B");
-        group.bench_function(name, |b| b.iter(|| client.ask(&fetch)));
+        group.bench_function(name, |b| b.iter(|| client.call(&fetch)));
         node.stop();
     }
     group.finish();
@@ -92,7 +92,7 @@ impl Client {
     }
 
     /// Sends a request frame and returns the length of the response.
-    fn ask(&mut self, frame: &[u8]) -> usize {
+    fn call(&mut self, frame: &[u8]) -> usize {
         self.stream.write_all(frame).expect("sends");
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix).expect("receives");

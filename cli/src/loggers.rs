@@ -34,10 +34,10 @@ impl Levels {
             LogLevel::Debug => "debug",
             LogLevel::Trace => "trace",
         };
-        let asked = std::env::var("ODRADEK_LOG").unwrap_or_default();
-        let refused = EnvFilter::try_new(&asked).err();
-        let base = match refused.is_none() && !asked.is_empty() {
-            true => asked.clone(),
+        let requested = std::env::var("ODRADEK_LOG").unwrap_or_default();
+        let rejected = EnvFilter::try_new(&requested).err();
+        let base = match rejected.is_none() && !requested.is_empty() {
+            true => requested.clone(),
             false => default.to_owned(),
         };
         let filter = EnvFilter::new(with_modules_of_today(&base));
@@ -64,8 +64,8 @@ impl Levels {
                 Box::new(move |filter| drop(handle.reload(filter)))
             }
         };
-        if let Some(why) = refused {
-            tracing::warn!("ODRADEK_LOG={asked} is not used: {why}; using log.level instead");
+        if let Some(why) = rejected {
+            tracing::warn!("ODRADEK_LOG={requested} is not used: {why}; using log.level instead");
         }
         Self { base, set: Mutex::default(), apply }
     }

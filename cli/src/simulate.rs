@@ -125,9 +125,9 @@ fn summarize(summary: &Summary, seconds: f64) {
 
 /// Sends the nodes' log lines to standard output, interleaved with the trace.
 fn log_among_lines() {
-    let asked = std::env::var("ODRADEK_LOG").unwrap_or_else(|_| "info".to_owned());
+    let requested = std::env::var("ODRADEK_LOG").unwrap_or_else(|_| "info".to_owned());
     tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(asked))
+        .with_env_filter(EnvFilter::new(requested))
         .with_writer(std::io::stdout)
         .with_ansi(false)
         .with_timer(Present)

@@ -196,9 +196,9 @@ mod tests {
 
     #[test]
     fn only_lists_take_parts() {
-        let refused = one(&[], Op::Append, "retention.ms", Some("5"));
+        let rejected = one(&[], Op::Append, "retention.ms", Some("5"));
         assert_eq!(
-            refused.map_err(|error| error.to_string()),
+            rejected.map_err(|error| error.to_string()),
             Err("Can't APPEND to key retention.ms because its type is not LIST.".to_owned())
         );
         let unknown = one(&[], Op::Subtract, "foo", Some("5"));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_without_text_is_refused() {
+    fn a_part_without_text_is_rejected() {
         let appended = one(&[], Op::Append, "cleanup.policy", Some("")).expect("a list");
         assert_eq!(
             crate::validate_topic_overrides(&crate::Config::default(), &appended)

@@ -35,9 +35,9 @@ pub fn reference() -> String {
     page.push_str(SUBSCRIPTIONS);
     set_on(&mut page, keys::subscription_keys());
     page.push_str(IDLE);
-    foreign_keys(&mut page, |effect| effect != Effect::Refused);
-    page.push_str(REFUSED);
-    foreign_keys(&mut page, |effect| effect == Effect::Refused);
+    foreign_keys(&mut page, |effect| effect != Effect::Rejected);
+    page.push_str(REJECTED);
+    foreign_keys(&mut page, |effect| effect == Effect::Rejected);
     page
 }
 
@@ -318,7 +318,7 @@ matches any suffix. AlterConfigs accepts those that Kafka can update while it ru
 |---|---|
 ";
 
-const REFUSED: &str = "
+const REJECTED: &str = "
 ## Kafka keys that are rejected
 
 These keys request features that Odradek does not have. Kafka's default value is accepted, because it requests nothing.

@@ -223,11 +223,11 @@ mod tests {
 
     #[test]
     fn errors_name_the_line() {
-        let twice = read("node.id = 1\n\"node.id\" = 2\n").expect_err("refused");
+        let twice = read("node.id = 1\n\"node.id\" = 2\n").expect_err("rejected");
         assert_eq!(twice, ["o.toml:2: node.id is set twice"]);
-        let date = read("\nnode.id = 1979-05-27\n").expect_err("refused");
+        let date = read("\nnode.id = 1979-05-27\n").expect_err("rejected");
         assert_eq!(date[0].split(": ").next(), Some("o.toml:2"));
-        assert!(read("node.id = \n").expect_err("refused")[0].starts_with("o.toml:1: "));
+        assert!(read("node.id = \n").expect_err("rejected")[0].starts_with("o.toml:1: "));
     }
 
     #[test]
@@ -240,28 +240,29 @@ mod tests {
         };
         assert_eq!(entries, [entry("node.id", "1", 1), entry("log.dirs", "/a,/b", 2)]);
         assert!(super::read(Path::new("SERVER.PROPERTIES"), kafkas).is_ok());
-        let refused = |name: &str, bytes: &[u8]| {
-            let errors = super::read(Path::new(name), bytes).expect_err("refused");
+        let rejected = |name: &str, bytes: &[u8]| {
+            let errors = super::read(Path::new(name), bytes).expect_err("rejected");
             errors[0].to_string()
         };
-        let said = refused("kafka.conf", b"process.roles=broker,controller\n");
+        let said = rejected("kafka.conf", b"process.roles=broker,controller\n");
         assert!(said.starts_with("kafka.conf:1: ") && said.contains(".properties"), "{said}");
-        let said = refused("o.toml", b"\n# f\xfcr\n");
+        let said = rejected("o.toml", b"\n# f\xfcr\n");
         assert_eq!(
             said,
             "o.toml:2: this is not UTF-8; save the file as UTF-8, or convert it with \
              `iconv -f WINDOWS-1252 -t UTF-8 o.toml`"
         );
-        let said = refused("a.properties", b"a=1\nlog.dirs=/data # disk 1\n");
+        let said = rejected("a.properties", b"a=1\nlog.dirs=/data # disk 1\n");
         assert!(said.starts_with("a.properties:2: log.dirs = /data # disk 1: a comment"), "{said}");
         assert!(super::read(Path::new("a.properties"), b"log.dirs=/data \\# 1\n").is_ok());
-        let said = refused("a.properties", b"broker.id=1\nnode.id=2\n");
+        let said = rejected("a.properties", b"broker.id=1\nnode.id=2\n");
         assert!(said.starts_with("a.properties:1: broker.id = 1: this is another name"), "{said}");
     }
 
     #[test]
     fn a_key_that_begins_another_needs_quotes() {
-        let clash = read("max.connections = 1\nmax.connections.per.ip = 2\n").expect_err("refused");
+        let clash =
+            read("max.connections = 1\nmax.connections.per.ip = 2\n").expect_err("rejected");
         assert!(clash[0].contains("in quotes"), "{clash:?}");
         read("\"max.connections\" = 1\nmax.connections.per.ip = 2\n").expect("valid");
     }

@@ -167,7 +167,7 @@ mod tests {
 
     /// The expected texts are Kafka's, apart from the hints in parentheses. Those for limits are of 4.4.
     #[test]
-    fn groups_are_refused_in_kafkas_words() {
+    fn groups_are_rejected_in_kafkas_words() {
         let session = "consumer.session.timeout.ms";
         let heartbeat = "consumer.heartbeat.interval.ms";
         let reset = "share.auto.offset.reset";
@@ -298,7 +298,7 @@ mod tests {
 
     /// The expected texts are Kafka 4.3.1's responses to the same requests.
     #[test]
-    fn subscriptions_are_refused_in_kafkas_words() {
+    fn subscriptions_are_rejected_in_kafkas_words() {
         for (key, value, said) in [
             ("foo", "a", "Unknown client metrics configuration: foo"),
             (

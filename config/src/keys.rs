@@ -261,7 +261,7 @@ pub(crate) fn why_inert(name: &str, text: &str) -> Option<&'static str> {
     let rule = foreign::rule(name)?;
     match rule.effect {
         foreign::Effect::None => Some(rule.why),
-        foreign::Effect::Refused if foreign::is_default(name, text) => {
+        foreign::Effect::Rejected if foreign::is_default(name, text) => {
             Some("they have Kafka's default value")
         }
         _ => None,

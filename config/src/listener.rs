@@ -370,11 +370,11 @@ mod tests {
     fn wildcards_are_not_advertised() {
         for host in ["", "0.0.0.0", "[::]", "[0:0:0:0:0:0:0:0]"] {
             let error =
-                load(&[&format!("listeners=PLAINTEXT://{host}:9092")]).expect_err("refused");
+                load(&[&format!("listeners=PLAINTEXT://{host}:9092")]).expect_err("rejected");
             assert!(error.contains("set advertised.listeners"), "{error}");
             assert!(error.contains("PLAINTEXT://my-host:9092"), "{error}");
             let error = load(&[&format!("advertised.listeners=PLAINTEXT://{host}:9092")]);
-            assert!(error.expect_err("refused").contains("advertised.listeners: clients cannot"));
+            assert!(error.expect_err("rejected").contains("advertised.listeners: clients cannot"));
         }
         load(&["listeners=PLAINTEXT://0.0.0.0:1", "advertised.listeners=PLAINTEXT://h:1"])
             .expect("valid");
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn what_cannot_work_is_rejected() {
         for (sets, why) in [
             (&["listeners=SSL://h:1"][..], "the listener SSL needs a certificate"),
             (
@@ -431,7 +431,7 @@ mod tests {
                 "the listener B is missing",
             ),
         ] {
-            let error = load(sets).expect_err("refused");
+            let error = load(sets).expect_err("rejected");
             assert!(error.contains(why), "{sets:?}: {error}");
         }
     }

@@ -227,14 +227,14 @@ fn accept(name: &str, text: &str) -> Result<Accepted, String> {
     if UNSET_IF_EMPTY.contains(&name) && text.trim().is_empty() {
         return Ok(Accepted::Default);
     }
-    let refused = |problem: Problem| {
+    let rejected = |problem: Problem| {
         let allowed = key.allowed();
         let known =
             matches!(problem, Problem::OneOf { .. }) || problem.to_string().ends_with(&allowed);
         let allowed = if known { String::new() } else { format!(" (allowed: {allowed})") };
         format!("{}: {problem}{allowed}", secret::setting(name, text))
     };
-    let value = key.parse(text).map_err(refused)?;
+    let value = key.parse(text).map_err(rejected)?;
     key.supports(&value).map_err(|why| format!("{}: {why}", secret::setting(name, text)))?;
     Ok(Accepted::Value(key, value))
 }
@@ -252,8 +252,8 @@ fn accept_foreign(name: &str, text: &str) -> Result<Accepted, String> {
                 _ => Ok(Accepted::Idle(rule.why)),
             }
         }
-        Effect::Refused if foreign::is_default(name, text) => Ok(Accepted::Default),
-        Effect::Refused => Err(unknown(name)),
+        Effect::Rejected if foreign::is_default(name, text) => Ok(Accepted::Default),
+        Effect::Rejected => Err(unknown(name)),
     }
 }
 

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_without_showing_passwords() {
+    fn what_cannot_work_is_rejected_without_showing_passwords() {
         let plain = "sasl.enabled.mechanisms=PLAIN";
         let of = |rest: &str| format!("listener.name.sasl_plaintext.{rest}");
         for (sets, why) in [

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_nobody_could_check_are_refused_at_start() {
+    fn tokens_that_nobody_could_check_are_rejected_at_start() {
         let url = |url| format!("sasl.oauthbearer.jwks.endpoint.url={url}");
         assert!(load(&[]).expect_err("no keys").contains("set sasl.oauthbearer.jwks.endpoint.url"));
         assert!(load(&[&url("ftp://a")]).expect_err("no way").contains("neither file:///"));

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_to_nothing_is_refused() {
+    fn a_reference_to_nothing_is_rejected() {
         for (value, why) in [
             ("${file:DIR/all:c}", "has no such key"),
             ("${file:DIR/all}", "lacks a key"),

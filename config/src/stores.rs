@@ -121,7 +121,7 @@ mod tests {
         let check = |scope, after| validate_broker_dynamic(&config(), scope, false, &none, &after);
         assert_eq!(check(BrokerScope::Broker, entry("location", "new")), Ok(()));
         assert!(check(BrokerScope::ClusterDefault, entry("location", "new")).is_err());
-        let error = check(BrokerScope::Broker, entry("password", "secret")).expect_err("refused");
+        let error = check(BrokerScope::Broker, entry("password", "secret")).expect_err("rejected");
         assert!(error.to_string().contains("clear text") && !error.to_string().contains("secret"));
         let (kafkas, _) = config().with_dynamic(&none, &entry("password", "secret"));
         let described = kafkas.describe_broker().pop().expect("keys");

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_refused_by_line_or_taken_for_latin1() {
+    fn other_encodings_are_rejected_by_line_or_taken_for_latin1() {
         assert_eq!(decode(b"a\nf\xfcr"), Err(NotText { line: 2 }));
         assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(NotText { line: 2 }));
         assert_eq!(decode_or_latin1(b"f\xfcr"), "f\u{fc}r");

@@ -313,12 +313,12 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_without_certificate_is_refused() {
-        assert!(load(&[]).expect_err("refused").contains("SSL needs a certificate"));
+    fn a_listener_without_certificate_is_rejected() {
+        assert!(load(&[]).expect_err("rejected").contains("SSL needs a certificate"));
         let error = load(&["ssl.keystore.certificate.chain=C"]).expect_err("rejected");
         assert!(error.contains("set ssl.keystore.key"), "{error}");
         let sets = ["ssl.keystore.location=/a", "ssl.client.auth=requested"];
-        assert!(load(&sets).expect_err("refused").contains("set ssl.truststore.location"));
+        assert!(load(&sets).expect_err("rejected").contains("set ssl.truststore.location"));
     }
 
     #[test]

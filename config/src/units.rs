@@ -39,16 +39,16 @@ impl fmt::Display for UnitError {
 impl std::error::Error for UnitError {}
 
 fn scaled(text: &str, units: &'static [(&'static str, f64)]) -> Result<f64, UnitError> {
-    let refused = || UnitError { text: text.to_owned(), units };
+    let rejected = || UnitError { text: text.to_owned(), units };
     let split = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
     let unit = unit.trim();
     let bare = if units.iter().any(|(name, _)| *name == "B") { "B" } else { "" };
     let unit = if unit.is_empty() { bare } else { unit };
     let scale = units.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale);
-    let value: f64 = number.trim().parse().map_err(|_| refused())?;
-    let value = value * scale.ok_or_else(refused)?;
-    if value.is_finite() && value >= 0.0 { Ok(value) } else { Err(refused()) }
+    let value: f64 = number.trim().parse().map_err(|_| rejected())?;
+    let value = value * scale.ok_or_else(rejected)?;
+    if value.is_finite() && value >= 0.0 { Ok(value) } else { Err(rejected()) }
 }
 
 const BYTE_UNITS: &[(&str, f64)] = &[

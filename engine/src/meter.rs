@@ -6,7 +6,7 @@
 //!     GroupMetrics {
 //!         rebalances: Counter "Rebalances started", // odradek_group_rebalances_total
 //!         members: Gauge "Members now",
-//!         join: Histogram "From the first JoinGroup of a generation to its answer",
+//!         join: Histogram "From the first JoinGroup of a generation to its response",
 //!     }
 //! }
 //! ```
@@ -507,7 +507,7 @@ mod tests {
         pub(crate) GroupMetrics {
             rebalances: Counter "Rebalances started",
             members: Gauge "Members now",
-            join: Histogram "From the first JoinGroup of a generation to its answer",
+            join: Histogram "From the first JoinGroup of a generation to its response",
         }
     }
 

@@ -273,8 +273,8 @@ impl Whole {
     }
 
     /// Requests a report from the node, as its admin port does.
-    pub(crate) fn ask(&self, counts: bool) -> Option<Report> {
-        let report = self.handle.as_ref()?.admin.ask(counts)?;
+    pub(crate) fn call(&self, counts: bool) -> Option<Report> {
+        let report = self.handle.as_ref()?.admin.call(counts)?;
         self.world.run_until(Duration::from_secs(60), || !report.is_empty());
         report.try_recv().ok()
     }

@@ -116,13 +116,13 @@ async fn produce_with_acks(
         topic_data: vec![topic].into(),
         ..ProduceRequest::default()
     };
-    let pending = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let pending = client.call(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let partition = topic.partition_responses.first().expect("one partition");
         (ErrorCode(partition.error_code), partition.base_offset)
     });
-    pending.await.expect("answered")
+    pending.await.expect("a response")
 }
 
 async fn fetch(
@@ -156,14 +156,14 @@ async fn fetch_in(
         topics: vec![topic].into(),
         ..FetchRequest::default()
     };
-    let pending = client.ask(ApiKey::Fetch, version, &request, |cur| {
+    let pending = client.call(ApiKey::Fetch, version, &request, |cur| {
         let response = FetchResponse::decode(cur, version).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let data = topic.partitions.first().expect("one partition");
         let Some(Records::Inline(bytes)) = data.records else { panic!("records come inline") };
         (ErrorCode(data.error_code), data.high_watermark, bytes.to_vec())
     });
-    pending.await.expect("answered")
+    pending.await.expect("a response")
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn zstd_needs_a_produce_that_knows_it() {
                 TopicProduceData { name: topic, partition_data, ..TopicProduceData::default() };
             let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
             let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id: None };
-            let result = client.ask(ApiKey::Produce, version, &request, |cur| {
+            let result = client.call(ApiKey::Produce, version, &request, |cur| {
                 let response = ProduceResponse::decode(cur, version).expect("a response");
                 let topic = response.responses.first().expect("one topic");
                 let result = topic.partition_responses.first().expect("one partition").error_code;
@@ -259,7 +259,7 @@ async fn stays_in_step(rt: Rt, addr: SocketAddr, partition: i32) {
             topics: vec![topic].into(),
             ..FetchRequest::default()
         };
-        let result = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+        let result = client.call(ApiKey::Fetch, 12, &request, |cur| {
             let response = FetchResponse::decode(cur, 12).expect("a response");
             let topic = response.responses.first().expect("news of the partition");
             let data = topic.partitions.first().expect("one partition");
@@ -267,7 +267,7 @@ async fn stays_in_step(rt: Rt, addr: SocketAddr, partition: i32) {
             let first = BatchHeader::decode(bytes).expect("a batch").base_offset.0;
             (ErrorCode(response.error_code), response.session_id, first)
         });
-        let (code, id, first) = result.await.expect("answered");
+        let (code, id, first) = result.await.expect("a response");
         assert_eq!((code, first), (ErrorCode::NONE, 2 * turn));
         assert!(id != 0 && (session_id == 0 || session_id == id));
         (session_id, session_epoch) = (id, session_epoch + 1);
@@ -338,7 +338,7 @@ async fn pipelined(rt: &Rt, client: &Client, partition: i32) {
         // Leave some responses unread until the next burst.
         let left = i32::try_from(rt.random_u64() % 3).expect("small");
         while received < sent - left {
-            let received_frame = client.recv_frame().await.expect("answered");
+            let received_frame = client.recv_frame().await.expect("a response");
             let mut cur = Cursor::new(&received_frame);
             let header = ResponseHeader::decode(&mut cur, ApiKey::Produce, 9).expect("a header");
             assert_eq!(header.correlation_id, received);

@@ -121,7 +121,7 @@ impl Client {
         &self.buf
     }
 
-    fn ask(&mut self, frame: &[u8]) -> &[u8] {
+    fn call(&mut self, frame: &[u8]) -> &[u8] {
         self.stream.write_all(frame).unwrap();
         self.recv()
     }
@@ -141,7 +141,7 @@ fn create(client: &mut Client, partitions: i32) {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    client.ask(&frame(ApiKey::CreateTopics, 5, &request));
+    client.call(&frame(ApiKey::CreateTopics, 5, &request));
 }
 
 fn produce_frame(partitions: i32) -> Vec<u8> {
@@ -162,8 +162,8 @@ fn produce_frame(partitions: i32) -> Vec<u8> {
     frame(ApiKey::Produce, 9, &request)
 }
 
-fn check_produced(answer: &[u8]) {
-    let mut cur = Cursor::new(answer);
+fn check_produced(received: &[u8]) {
+    let mut cur = Cursor::new(received);
     ResponseHeader::decode(&mut cur, ApiKey::Produce, 9).unwrap();
     let response = ProduceResponse::decode(&mut cur, 9).unwrap();
     for topic in &response.responses {
@@ -188,8 +188,8 @@ fn fetch_frame(partitions: i32) -> Vec<u8> {
     frame(ApiKey::Fetch, 12, &request)
 }
 
-fn check_fetched(answer: &[u8]) {
-    let mut cur = Cursor::new(answer);
+fn check_fetched(received: &[u8]) {
+    let mut cur = Cursor::new(received);
     ResponseHeader::decode(&mut cur, ApiKey::Fetch, 12).unwrap();
     let response = FetchResponse::decode(&mut cur, 12).unwrap();
     for topic in &response.responses {

@@ -96,7 +96,7 @@ impl Access {
 
     /// Negotiates API versions, and authenticates if credentials are configured.
     pub(crate) fn greet(&self, stream: ClientStream, address: SocketAddr) -> Result<Conn> {
-        stream.socket().set_read_timeout(Some(ANSWER_LIMIT))?;
+        stream.socket().set_read_timeout(Some(RESPONSE_LIMIT))?;
         let (host_port, host) = (&address.to_string(), &self.host_of(address));
         let (client_id, login) = (CLIENT, self.security.login.as_ref());
         Conn::greet(stream, Greeting { host_port, host, client_id, software: CLIENT, login })
@@ -118,4 +118,4 @@ impl Access {
 /// The client id and software name of this program.
 pub(crate) const CLIENT: &str = "odradek-perf";
 /// The response timeout. It is long, because some brokers are slow to create ten thousand partitions.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(120);

@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_refused() {
+    fn rubbish_is_rejected() {
         assert!(next_batch(&mut &[0_u8; 100][..]).is_err());
         let mut bytes = batch(2, Codec::None);
         let last = bytes.len() - 1;

@@ -105,14 +105,14 @@ impl Control {
     pub(crate) fn knows(&mut self, brokers: usize) -> Result<bool> {
         let topics: [MetadataRequestTopic<'_>; 0] = [];
         let request = MetadataRequest { topics: Some((&topics).into()), ..Default::default() };
-        let answer = self.call(&request)?;
-        Ok(answer.brokers.len() >= brokers)
+        let response = self.call(&request)?;
+        Ok(response.brokers.len() >= brokers)
     }
 
     /// Whether all replicas of all partitions are in sync.
     pub(crate) fn is_in_sync(&mut self) -> Result<bool> {
-        let answer = self.call(&MetadataRequest { topics: None, ..Default::default() })?;
-        Ok(answer.topics.iter().all(|topic| {
+        let response = self.call(&MetadataRequest { topics: None, ..Default::default() })?;
+        Ok(response.topics.iter().all(|topic| {
             topic.partitions.iter().all(|it| it.isr_nodes.len() == it.replica_nodes.len())
         }))
     }
@@ -159,14 +159,14 @@ impl Control {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let answer = self.call(&request)?;
+        let response = self.call(&request)?;
         let mut brokers = HashMap::new();
-        for broker in &answer.brokers {
+        for broker in &response.brokers {
             let address = access.resolve(broker.host, u16::try_from(broker.port)?);
             brokers.insert(broker.node_id, address.context("a broker has no usable address")?);
         }
         let topic =
-            answer.topics.first().context("the broker's response has no entry for the topic")?;
+            response.topics.first().context("the broker's response has no entry for the topic")?;
         check(topic.error_code, name)?;
         let mut leaders = vec![None; topic.partitions.len()];
         for partition in &topic.partitions {
@@ -219,8 +219,8 @@ impl Control {
             ..Default::default()
         };
         retry("a producer id", || {
-            let answer = self.call(&request)?;
-            Ok((answer.error_code, (answer.producer_id, answer.producer_epoch)))
+            let response = self.call(&request)?;
+            Ok((response.error_code, (response.producer_id, response.producer_epoch)))
         })
     }
 }
@@ -277,8 +277,12 @@ mod tests {
             assert_eq!(addresses(text, &Access::default()).expect("both"), [one, two]);
         }
         let of = |text| addresses(text, &Access::default());
-        let refused = |text| format!("{:#}", of(text).expect_err("no address"));
-        assert_eq!(refused("localhost"), "localhost is not an address of the form HOST:PORT");
-        assert!(refused("kafka.invalid:1").contains("host name"), "{}", refused("kafka.invalid:1"));
+        let rejected = |text| format!("{:#}", of(text).expect_err("no address"));
+        assert_eq!(rejected("localhost"), "localhost is not an address of the form HOST:PORT");
+        assert!(
+            rejected("kafka.invalid:1").contains("host name"),
+            "{}",
+            rejected("kafka.invalid:1")
+        );
     }
 }

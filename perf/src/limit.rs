@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_refuses_leaves_the_other_limits() {
+    fn a_disk_that_fails_leaves_the_other_limits() {
         let folder = tempfile::tempdir().expect("a folder");
         let limits = measure(&folder.path().join("missing"), Duration::from_millis(1));
         assert_eq!((limits.found.len(), limits.missing.len()), (7, 1), "{limits}");

@@ -53,8 +53,8 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<Str
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let (port, mut epoch) = (listener.local_addr()?.port(), -1);
     for id in 1..=BROKERS {
-        epoch = quorum.ask(|control| register(control, id, port))?;
-        quorum.ask(|control| heartbeat(control, id, epoch, false))?;
+        epoch = quorum.call(|control| register(control, id, port))?;
+        quorum.call(|control| heartbeat(control, id, epoch, false))?;
     }
     let began = Instant::now();
     for (name, topic) in topics(count) {
@@ -75,14 +75,14 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<Str
 
     let began = Instant::now();
     quorum.nodes.start_node(killed)?;
-    quorum.ask(|control| has_caught_up(control, killed))?;
+    quorum.call(|control| has_caught_up(control, killed))?;
     steps.push(quorum.step(began.elapsed(), killed)?);
 
     // Wait as long again, because the restarted controller may still be applying the metadata that it has
     // fetched.
     thread::sleep(began.elapsed());
     let began = Instant::now();
-    quorum.ask(|control| heartbeat(control, BROKERS, epoch, true))?;
+    quorum.call(|control| heartbeat(control, BROKERS, epoch, true))?;
     steps.push(quorum.step(began.elapsed(), quorum.active)?);
     Ok(steps)
 }
@@ -102,7 +102,7 @@ impl Quorum {
     }
 
     /// Sends a request to each controller in turn until one succeeds.
-    fn ask<T>(&mut self, mut what: impl FnMut(&mut Control) -> Result<T>) -> Result<T> {
+    fn call<T>(&mut self, mut what: impl FnMut(&mut Control) -> Result<T>) -> Result<T> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match self.connect().and_then(|mut control| what(&mut control)) {
@@ -117,7 +117,7 @@ impl Quorum {
     fn change(&mut self) -> Result<Duration> {
         let (began, mut number) = (Instant::now(), self.changes);
         // Use a new name for each attempt, because a failed one may still have created its topic.
-        self.ask(|control| {
+        self.call(|control| {
             number += 1;
             control.commit_topic(&format!("change-{number}"), &Topic::default())
         })?;
@@ -157,9 +157,9 @@ fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
         log_dirs: vec![Uuid([id; 16])].into(),
         ..Default::default()
     };
-    let answer = control.call(&request)?;
-    check(answer.error_code, "registering a broker")?;
-    Ok(answer.broker_epoch)
+    let response = control.call(&request)?;
+    check(response.error_code, "registering a broker")?;
+    Ok(response.broker_epoch)
 }
 
 /// Sends a broker heartbeat. The controller responds once the resulting partition changes are
@@ -172,10 +172,10 @@ fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Res
         want_fence,
         ..Default::default()
     };
-    let answer = control.call(&request)?;
-    check(answer.error_code, "a broker's heartbeat")?;
+    let response = control.call(&request)?;
+    check(response.error_code, "a broker's heartbeat")?;
     ensure!(
-        answer.is_fenced == want_fence,
+        response.is_fenced == want_fence,
         "the controller did not change the fencing of broker {id}"
     );
     Ok(())
@@ -184,8 +184,8 @@ fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Res
 fn has_caught_up(control: &mut Control, place: usize) -> Result<()> {
     let partitions = vec![PartitionRequest { partition_index: 0 }].into();
     let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
-    let answer = control.call(&DescribeQuorumRequest { topics: vec![topic].into() })?;
-    let log = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let response = control.call(&DescribeQuorumRequest { topics: vec![topic].into() })?;
+    let log = response.topics.first().and_then(|topic| topic.partitions.first());
     let log = log.context("the controller's response has no entry for the metadata log")?;
     check(log.error_code, "describing the quorum")?;
     let id = i32::try_from(CONTROLLER_ID + place)?;

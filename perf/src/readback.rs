@@ -143,7 +143,7 @@ fn read_topic<'a>(
 /// Fetches once from all open partitions, and returns the bytes read.
 fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Result<u64> {
     let by_id = control.versions().of::<FetchRequest<'_>>()? >= FIRST_BY_ID;
-    let asked: Vec<_> = open
+    let requested: Vec<_> = open
         .iter()
         .map(|reader| FetchPartition {
             partition: reader.partition as i32,
@@ -155,7 +155,7 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
     let topics = [FetchTopic {
         topic: if by_id { "" } else { &topic.name },
         topic_id: if by_id { topic.id } else { Uuid::ZERO },
-        partitions: (&asked).into(),
+        partitions: (&requested).into(),
     }];
     let request = FetchRequest {
         max_wait_ms: 1000,
@@ -164,11 +164,11 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
         topics: (&topics).into(),
         ..Default::default()
     };
-    let answer = control.call(&request)?;
-    check(answer.error_code, "Fetch")?;
+    let response = control.call(&request)?;
+    check(response.error_code, "Fetch")?;
     let (mut bytes, mut moved) = (0, false);
     open.iter_mut().for_each(|reader| (reader.got, reader.from) = (0, reader.next));
-    for part in answer.responses.iter().flat_map(|topic| topic.partitions.to_vec()) {
+    for part in response.responses.iter().flat_map(|topic| topic.partitions.to_vec()) {
         let index = part.partition_index.cast_unsigned();
         let reader = open.iter_mut().find(|reader| reader.partition == index);
         let reader = reader.context("the response has a partition that was not requested")?;

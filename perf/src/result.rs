@@ -81,7 +81,8 @@ pub struct LoadResult {
     /// Error counts by error name, during and after the measurement window.
     pub errors: BTreeMap<String, u64>,
     /// Requests that never got a response.
-    pub unanswered: u64,
+    #[serde(rename = "unanswered")]
+    pub outstanding: u64,
     /// Latency of the requests that were scheduled to be sent in the measurement window.
     pub latency: Percentiles,
     /// The same latencies at many more percentiles, for charts.
@@ -115,10 +116,10 @@ impl RunResult {
             for (what, count) in &load.errors {
                 faults.push(format!("{}: {count} × {what}", load.name));
             }
-            if load.unanswered > 0 {
+            if load.outstanding > 0 {
                 faults.push(format!(
                     "{}: {} requests without a response",
-                    load.name, load.unanswered
+                    load.name, load.outstanding
                 ));
             }
             if let Some(tally) = &load.seen {

@@ -370,8 +370,8 @@ impl Session<'_> {
             sum.merge(errors);
             loads[number].errors = sum.0;
         }
-        for (number, count) in outcome.unanswered {
-            loads[number].unanswered += count;
+        for (number, count) in outcome.outstanding {
+            loads[number].outstanding += count;
         }
     }
 }

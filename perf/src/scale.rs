@@ -58,7 +58,7 @@ pub struct Scaled {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Point {
-    /// The core count that was asked for.
+    /// The core count that was requested.
     pub cores: u32,
     /// The cores of each broker.
     pub brokers: Vec<u32>,

@@ -313,7 +313,7 @@ fn list_offsets(
             true => &mut *control,
             false => other.insert(Control::open(&address.to_string(), control.access())?),
         };
-        let asked: Vec<_> = partitions
+        let requested: Vec<_> = partitions
             .iter()
             .map(|&partition| ListOffsetsPartition {
                 partition_index: partition as i32,
@@ -321,15 +321,15 @@ fn list_offsets(
                 ..Default::default()
             })
             .collect();
-        let topics = [ListOffsetsTopic { name: &topic.name, partitions: (&asked).into() }];
+        let topics = [ListOffsetsTopic { name: &topic.name, partitions: (&requested).into() }];
         let request = ListOffsetsRequest {
             replica_id: -1,
             topics: (&topics).into(),
             timeout_ms: 30_000,
             ..Default::default()
         };
-        let answer = control.call(&request)?;
-        for part in answer.topics.iter().flat_map(|topic| topic.partitions.to_vec()) {
+        let response = control.call(&request)?;
+        for part in response.topics.iter().flat_map(|topic| topic.partitions.to_vec()) {
             if part.error_code != 0 {
                 return Ok(Err(ErrorCode(part.error_code)));
             }

@@ -261,9 +261,9 @@ impl Broker {
 
     /// Shuts all nodes down cleanly, the controller last, and returns how long that took.
     pub(crate) fn stop(&self) -> Result<Duration> {
-        let asked = Instant::now();
+        let requested = Instant::now();
         self.nodes.iter().rev().try_for_each(|node| node.end(Signal::TERM))?;
-        Ok(asked.elapsed())
+        Ok(requested.elapsed())
     }
 
     /// Kills all nodes and restarts them on the same data.

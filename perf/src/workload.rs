@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_run_is_refused() {
+    fn what_cannot_run_is_rejected() {
         for (text, word) in [
             ("about = \"x\"", "no load"),
             ("about = \"x\"\n[topic]\ntier = \"upload\"", "prefill"),

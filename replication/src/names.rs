@@ -29,7 +29,7 @@ pub fn can_be_validated(name: &str) -> bool {
 
 /// Why a topic name is invalid, in Kafka's words; `None` if it is legal.
 #[must_use]
-pub fn refusal(name: &str) -> Option<String> {
+pub fn rejection(name: &str) -> Option<String> {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
@@ -81,12 +81,12 @@ mod tests {
     #[test]
     fn legal_names() {
         for name in ["a", "A-z.0_9", "...", "-", &"x".repeat(249)] {
-            assert_eq!(refusal(name), None, "{name}");
+            assert_eq!(rejection(name), None, "{name}");
         }
     }
 
     #[test]
-    fn refusals_are_kafkas() {
+    fn rejections_are_kafkas() {
         let cases = [
             ("", "Topic name is invalid: the empty string is not allowed"),
             (".", "Topic name is invalid: '.' is not allowed"),
@@ -98,13 +98,13 @@ mod tests {
             ),
         ];
         for (name, text) in cases {
-            assert_eq!(refusal(name).as_deref(), Some(text));
+            assert_eq!(rejection(name).as_deref(), Some(text));
         }
         let long = "x".repeat(250);
         let text = format!(
             "Topic name is invalid: the length of '{long}' is longer than the max allowed length 249"
         );
-        assert_eq!(refusal(&long), Some(text));
+        assert_eq!(rejection(&long), Some(text));
     }
 
     #[test]

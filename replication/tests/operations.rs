@@ -302,7 +302,7 @@ impl World {
         let others = ids(members);
         let isr = std::iter::once(leader).chain(others.into_iter().filter(|id| *id != leader));
         let recovery = if recovered { LeaderRecovery::Recovered } else { partition.recovery };
-        let asked = AlterIsr {
+        let requested = AlterIsr {
             topic: topic.id,
             partition: id,
             leader_epoch: partition.leader_epoch,
@@ -311,7 +311,7 @@ impl World {
             recovery,
         };
         let epoch = self.image().brokers().get(leader).expect("leaders are registered").epoch;
-        let request = AlterPartition { broker: leader, epoch, partitions: vec![asked] };
+        let request = AlterPartition { broker: leader, epoch, partitions: vec![requested] };
         self.run(|desk, _| desk.alter_partition(&request)).expect("its own epoch");
     }
 }

@@ -16,10 +16,10 @@ pub struct Case {
 pub const CASES: &[Case] = &[
     case("decode/produce/1", || codec::decode_produce(1)),
     case("decode/produce/100", || codec::decode_produce(100)),
-    case("encode/produce/1", || codec::encode_produce_answer(1)),
-    case("encode/produce/100", || codec::encode_produce_answer(100)),
+    case("encode/produce/1", || codec::encode_produce_response(1)),
+    case("encode/produce/100", || codec::encode_produce_response(100)),
     case("decode/fetch/10", || codec::decode_fetch(10)),
-    case("encode/fetch/10", || codec::encode_fetch_answer(10)),
+    case("encode/fetch/10", || codec::encode_fetch_response(10)),
     case("image/by_name", || image::by_name(1000)),
     case("image/by_id", || image::by_id(1000)),
     case("mesh/there_and_back", mesh::there_and_back),

@@ -33,7 +33,7 @@ pub fn decode_produce(partitions: i32) -> Op {
 
 /// Encodes a Produce response into reused buffers.
 #[must_use]
-pub fn encode_produce_answer(partitions: i32) -> Op {
+pub fn encode_produce_response(partitions: i32) -> Op {
     let partitions: Vec<_> = (0..partitions)
         .map(|index| PartitionProduceResponse {
             index,
@@ -75,7 +75,7 @@ pub fn decode_fetch(partitions: i32) -> Op {
 
 /// Encodes a Fetch response without copying its records.
 #[must_use]
-pub fn encode_fetch_answer(partitions: u32) -> Op {
+pub fn encode_fetch_response(partitions: u32) -> Op {
     let partitions: Vec<_> = (0..partitions)
         .map(|token| PartitionData {
             partition_index: token.cast_signed(),

@@ -56,11 +56,12 @@ pub fn may_read(acls: u64) -> Op {
         };
         image.replay(&record.into()).expect("a consistent record");
     }
-    let asked: Vec<(String, String)> = (0..acls).map(|acl| (acl.to_string(), name(acl))).collect();
+    let requested: Vec<(String, String)> =
+        (0..acls).map(|acl| (acl.to_string(), name(acl))).collect();
     let mut at = 0;
     Op::new(move || {
-        at = (at + STRIDE) % asked.len();
-        let (user, resource_name) = black_box(&asked[at]);
+        at = (at + STRIDE) % requested.len();
+        let (user, resource_name) = black_box(&requested[at]);
         let question = AccessQuestion {
             user,
             host: IpAddr::V4(Ipv4Addr::LOCALHOST),

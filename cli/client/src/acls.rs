@@ -8,7 +8,7 @@ use wire::msg::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::cluster::Cluster;
-use crate::conn::refused;
+use crate::conn::check_code;
 
 /// An ACL. Types, operations and permissions are Kafka's numeric codes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,10 +35,10 @@ pub fn list(cluster: &mut Cluster, principal: Option<&str>) -> Result<Vec<Acl>> 
         operation: ANY,
         permission_type: ANY,
     };
-    let answer: DescribeAclsResponse<'_> = cluster.any().call(&request)?;
-    refused(answer.error_code, answer.error_message)?;
+    let response: DescribeAclsResponse<'_> = cluster.any().call(&request)?;
+    check_code(response.error_code, response.error_message)?;
     let mut acls = Vec::new();
-    for resource in &answer.resources {
+    for resource in &response.resources {
         acls.extend(resource.acls.iter().map(|acl| Acl {
             principal: acl.principal.to_owned(),
             resource_type: resource.resource_type,
@@ -65,9 +65,9 @@ pub fn add(cluster: &mut Cluster, acls: &[Acl]) -> Result<()> {
         permission_type: acl.permission,
     });
     let request = CreateAclsRequest { creations: creations.collect() };
-    let answer: CreateAclsResponse<'_> = cluster.any().call(&request)?;
-    for told in &answer.results {
-        refused(told.error_code, told.error_message)?;
+    let response: CreateAclsResponse<'_> = cluster.any().call(&request)?;
+    for told in &response.results {
+        check_code(told.error_code, told.error_message)?;
     }
     Ok(())
 }
@@ -84,10 +84,10 @@ pub fn remove(cluster: &mut Cluster, acls: &[Acl]) -> Result<usize> {
         permission_type: acl.permission,
     });
     let request = DeleteAclsRequest { filters: filters.collect() };
-    let answer: DeleteAclsResponse<'_> = cluster.any().call(&request)?;
+    let response: DeleteAclsResponse<'_> = cluster.any().call(&request)?;
     let mut removed = 0;
-    for told in &answer.filter_results {
-        refused(told.error_code, told.error_message)?;
+    for told in &response.filter_results {
+        check_code(told.error_code, told.error_message)?;
         removed += told.matching_acls.iter().count();
     }
     Ok(removed)
@@ -100,7 +100,7 @@ pub fn may_move_replicas(cluster: &mut Cluster) -> Result<bool> {
         ..Default::default()
     };
     let response: DescribeClusterResponse<'_> = cluster.any().call(&request)?;
-    refused(response.error_code, response.error_message)?;
+    check_code(response.error_code, response.error_message)?;
     let needed = (1 << ALTER) | (1 << ALTER_CONFIGS);
     Ok(response.cluster_authorized_operations & needed == needed)
 }

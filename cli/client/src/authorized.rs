@@ -8,7 +8,7 @@ use wire::msg::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 
 use crate::cluster::Cluster;
-use crate::conn::refused;
+use crate::conn::check_code;
 use crate::groups::Groups;
 
 /// What an ACL is about.
@@ -45,7 +45,7 @@ pub fn operations(mut cluster: Cluster, resource: &Resource) -> Result<i32> {
         Resource::Group(name) => {
             let mut groups = Groups::of(cluster);
             groups.wait_up_to(COORDINATOR_TIMEOUT);
-            groups.ask(name, |conn, _| {
+            groups.call(name, |conn, _| {
                 let names = [name.as_str()];
                 let request = DescribeGroupsRequest {
                     groups: (&names).into(),
@@ -58,7 +58,7 @@ pub fn operations(mut cluster: Cluster, resource: &Resource) -> Result<i32> {
             })?
         }
     };
-    refused(code, None)?;
+    check_code(code, None)?;
     ensure!(bits != i32::MIN, UNREPORTED);
     Ok(bits)
 }

@@ -15,7 +15,7 @@ use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespons
 use wire::primitives::Uuid;
 
 use crate::cause::decisive;
-use crate::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
+use crate::conn::{Access, Conn, RESPONSE_TIMEOUT, check, is_broken, is_timeout};
 use crate::partitions::TopicPartition;
 use crate::retries::Retries;
 
@@ -260,8 +260,8 @@ impl Cluster {
                     partition_index: *partition_index,
                 }),
             };
-            let answer: DescribeTopicPartitionsResponse<'_> = self.bootstrap.call(&request)?;
-            for found in &answer.topics {
+            let response: DescribeTopicPartitionsResponse<'_> = self.bootstrap.call(&request)?;
+            for found in &response.topics {
                 let name = found.name.unwrap_or_default();
                 let Some(topic) = topics.iter_mut().find(|topic| topic.name == name) else {
                     continue;
@@ -276,7 +276,7 @@ impl Cluster {
                 }
             }
             let cursor =
-                answer.next_cursor.map(|it| (it.topic_name.to_owned(), it.partition_index));
+                response.next_cursor.map(|it| (it.topic_name.to_owned(), it.partition_index));
             if cursor.is_none() || cursor == next {
                 break;
             }
@@ -343,10 +343,10 @@ impl Cluster {
             allow_auto_topic_creation: create,
             ..Default::default()
         };
-        let answer: MetadataResponse<'_> = self.bootstrap.call(&request)?;
+        let response: MetadataResponse<'_> = self.bootstrap.call(&request)?;
         let brokers =
-            answer.brokers.iter().map(|b| (b.node_id, host_port(b.host, b.port))).collect();
-        let mut topics: Vec<_> = answer
+            response.brokers.iter().map(|b| (b.node_id, host_port(b.host, b.port))).collect();
+        let mut topics: Vec<_> = response
             .topics
             .iter()
             .map(|t| {
@@ -398,7 +398,7 @@ fn open_any<'a>(
 }
 
 fn timeout(brief: &Option<Brief>) -> Duration {
-    if brief.is_some() { BRIEF_TIMEOUT } else { ANSWER_TIMEOUT }
+    if brief.is_some() { BRIEF_TIMEOUT } else { RESPONSE_TIMEOUT }
 }
 
 fn named<'a>(names: &[&'a str]) -> List<'a, MetadataRequestTopic<'a>> {

@@ -15,7 +15,7 @@ use wire::msg::incremental_alter_configs::{
 use wire::msg::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::cluster::Cluster;
-use crate::conn::{Conn, refused};
+use crate::conn::{Conn, check_code};
 
 /// A resource that has a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,9 +142,9 @@ pub enum Change<'a> {
 /// The type and name of every configurable resource of these types.
 pub fn named(cluster: &mut Cluster, kinds: &[i8]) -> Result<Vec<(i8, String)>> {
     let request = ListConfigResourcesRequest { resource_types: kinds.to_vec().into() };
-    let answer: ListConfigResourcesResponse<'_> = cluster.any().call(&request)?;
-    refused(answer.error_code, None)?;
-    let found = answer.config_resources.iter();
+    let response: ListConfigResourcesResponse<'_> = cluster.any().call(&request)?;
+    check_code(response.error_code, None)?;
+    let found = response.config_resources.iter();
     Ok(found.map(|it| (it.resource_type, it.resource_name.to_owned())).collect())
 }
 
@@ -158,9 +158,9 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Entry>
         include_synonyms: true,
         include_documentation: true,
     };
-    let answer: DescribeConfigsResponse<'_> = resource.conn(cluster)?.call(&request)?;
-    let found = answer.results.first().context(SILENCE)?;
-    refused(found.error_code, found.error_message).with_context(|| resource.to_string())?;
+    let response: DescribeConfigsResponse<'_> = resource.conn(cluster)?.call(&request)?;
+    let found = response.results.first().context(SILENCE)?;
+    check_code(found.error_code, found.error_message).with_context(|| resource.to_string())?;
     let mut entries: Vec<_> = found.configs.iter().map(|it| entry(&it)).collect();
     entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
@@ -200,9 +200,9 @@ pub fn alter(
         }
         _ => resource.conn(cluster)?,
     };
-    let answer: IncrementalAlterConfigsResponse<'_> = conn.call(&request)?;
-    let result = answer.responses.first().context(SILENCE)?;
-    refused(result.error_code, result.error_message).with_context(|| resource.to_string())
+    let response: IncrementalAlterConfigsResponse<'_> = conn.call(&request)?;
+    let result = response.responses.first().context(SILENCE)?;
+    check_code(result.error_code, result.error_message).with_context(|| resource.to_string())
 }
 
 fn entry(found: &DescribeConfigsResourceResult<'_>) -> Entry {

@@ -2,8 +2,10 @@
 
 use wire::error_code::ErrorCode;
 
-pub(crate) use connection::{ANSWER_TIMEOUT, is_timeout};
-pub use connection::{Access, Conn, LocalBroker, Refusal, check, check_with, is_broken, refused};
+pub use connection::{
+    Access, Conn, LocalBroker, Rejection, check, check_code, check_with, is_broken,
+};
+pub(crate) use connection::{RESPONSE_TIMEOUT, is_timeout};
 
 /// A topic that the cluster does not have.
 #[derive(Debug, thiserror::Error)]
@@ -13,16 +15,16 @@ pub(crate) struct MissingTopic {
     pub(crate) nearest: Option<String>,
     pub(crate) hint: String,
     /// For callers that check the code, and for Kafka's scripts, which print Kafka's text.
-    pub(crate) rejection: Refusal,
+    pub(crate) rejection: Rejection,
 }
 
 /// The broker error behind `error`, if there is one.
-pub fn refusal(error: &anyhow::Error) -> Option<&Refusal> {
+pub fn rejection(error: &anyhow::Error) -> Option<&Rejection> {
     let of_topic = error.downcast_ref::<MissingTopic>().map(|it| &it.rejection);
-    of_topic.or_else(|| error.downcast_ref::<Refusal>())
+    of_topic.or_else(|| error.downcast_ref::<Rejection>())
 }
 
 /// The Kafka error code behind `error`; NONE if no broker error caused it.
 pub fn code_of(error: &anyhow::Error) -> ErrorCode {
-    refusal(error).map_or(ErrorCode::NONE, |refusal| refusal.code)
+    rejection(error).map_or(ErrorCode::NONE, |rejection| rejection.code)
 }

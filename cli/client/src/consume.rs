@@ -86,7 +86,7 @@ pub fn read(
     let mut records = 0;
     let mut last = Instant::now();
     let stop = loop {
-        if let Some(signal) = interrupt.asked() {
+        if let Some(signal) = interrupt.requested() {
             break Ok(Stop::Signal(signal));
         }
         if limits.records.is_some_and(|most| records >= most) {

@@ -32,7 +32,7 @@ pub enum Reset {
     /// The first record that is not older than this many milliseconds.
     Ago(i64),
     /// Do not reset; fail with [`NoPosition`].
-    Refuse,
+    Reject,
 }
 
 impl Reset {
@@ -47,8 +47,8 @@ impl Reset {
             Self::Latest => LATEST,
             // Negative timestamps have special meanings in ListOffsets.
             Self::Ago(span_ms) => now_ms().saturating_sub(span_ms).max(0),
-            Self::Refuse if partitions.is_empty() => return Ok(BTreeMap::new()),
-            Self::Refuse => {
+            Self::Reject if partitions.is_empty() => return Ok(BTreeMap::new()),
+            Self::Reject => {
                 let names: Vec<_> = partitions.iter().map(ToString::to_string).collect();
                 return Err(NoPosition(names.join(", ")).into());
             }

@@ -13,8 +13,8 @@ impl Interrupt {
     ///
     /// Also ignores SIGPIPE, so that a closed pipe is a write error and allows a clean shutdown.
     pub fn watch() -> Self {
-        let asked = Self(Arc::default());
-        let told = asked.clone();
+        let requested = Self(Arc::default());
+        let told = requested.clone();
         // SAFETY: a zeroed `sigset_t` is valid, and only `sigemptyset` and `sigaddset` modify it.
         let signals = unsafe {
             let mut signals: libc::sigset_t = std::mem::zeroed();
@@ -37,11 +37,11 @@ impl Interrupt {
                 }
             }
         });
-        asked
+        requested
     }
 
     /// The signal that requested shutdown, if any.
-    pub fn asked(&self) -> Option<i32> {
+    pub fn requested(&self) -> Option<i32> {
         self.0.get().copied()
     }
 

@@ -21,7 +21,7 @@ use wire::msg::list_partition_reassignments::{
 };
 
 use crate::cluster::Cluster;
-use crate::conn::{Refusal, check, check_with, refused};
+use crate::conn::{Rejection, check, check_code, check_with};
 use crate::partitions::{TopicPartition, by_topic};
 use crate::persist::is_temporary;
 
@@ -41,7 +41,7 @@ pub(crate) struct Stored {
 }
 
 /// The partitions for which a request was rejected.
-pub type Rejected = BTreeMap<TopicPartition, Refusal>;
+pub type Rejected = BTreeMap<TopicPartition, Rejection>;
 
 /// All reassignments in progress, as the active controller has them.
 pub(crate) fn reassignments(
@@ -195,7 +195,7 @@ fn note(
     if is_temporary(ErrorCode(code)) {
         return check_with(code, message, &at.to_string());
     }
-    rejected.extend(refused(code, message).err().map(|refusal| (at, refusal)));
+    rejected.extend(check_code(code, message).err().map(|rejection| (at, rejection)));
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use wire::msg::list_offsets::{
 };
 
 use crate::cluster::{Cluster, Topic};
-use crate::conn::{Conn, Refusal};
+use crate::conn::{Conn, Rejection};
 use crate::partitions::{TopicPartition, by_topic};
 use crate::retries::Retries;
 
@@ -27,7 +27,7 @@ pub struct Found {
 }
 
 /// The offset or the error for each partition.
-pub type Looked = BTreeMap<TopicPartition, Result<Found, Refusal>>;
+pub type Looked = BTreeMap<TopicPartition, Result<Found, Rejection>>;
 
 /// Looks up offsets by timestamp, which may be a special one. Retries retriable errors for a
 /// limited time.
@@ -57,7 +57,7 @@ pub fn all_at<'a>(
     looked
         .map(|(at, found)| match found {
             Ok(found) => Ok((at, found.offset)),
-            Err(refusal) => Err(anyhow::Error::new(refusal).context(at.to_string())),
+            Err(rejection) => Err(anyhow::Error::new(rejection).context(at.to_string())),
         })
         .collect()
 }
@@ -92,11 +92,11 @@ fn at_leaders<'t>(
         let partition = nth.ok().map(|nth| &partitions[nth]);
         match partition.map(|partition| partition.leader) {
             None => {
-                let gone = Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
+                let gone = Rejection::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
                 looked.insert(at.clone(), Err(gone));
             }
             Some(..0) => {
-                let none = Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None);
+                let none = Rejection::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None);
                 looked.insert(at.clone(), Err(none));
             }
             Some(leader) => by_leader.entry(leader).or_default().push((at, timestamp)),
@@ -104,13 +104,13 @@ fn at_leaders<'t>(
     }
     let isolation_level = i8::from(cluster.read_committed);
     for (leader, wanted) in by_leader {
-        match cluster
-            .on_broker(leader, |conn| ask(conn, isolation_level, wanted.clone(), &mut looked))
-        {
+        match cluster.on_broker(leader, |conn| {
+            send_request(conn, isolation_level, wanted.clone(), &mut looked)
+        }) {
             // The other leaders' offsets are still worth showing.
             Err(error) if cluster.is_brief() => {
                 let lost =
-                    Refusal::new(ErrorCode::NETWORK_EXCEPTION.0, Some(&format!("{error:#}")));
+                    Rejection::new(ErrorCode::NETWORK_EXCEPTION.0, Some(&format!("{error:#}")));
                 looked.extend(wanted.into_iter().map(|(at, _)| (at.clone(), Err(lost.clone()))));
             }
             outcome => outcome?,
@@ -119,7 +119,7 @@ fn at_leaders<'t>(
     Ok(looked)
 }
 
-fn ask(
+fn send_request(
     conn: &mut Conn,
     isolation_level: i8,
     wanted: Vec<(&TopicPartition, i64)>,
@@ -140,15 +140,15 @@ fn ask(
         topics: topics.collect::<Vec<_>>().into(),
         timeout_ms: TIMEOUT_MS,
     };
-    let answer: ListOffsetsResponse<'_> = conn.call(&request)?;
-    for topic in &answer.topics {
+    let response: ListOffsetsResponse<'_> = conn.call(&request)?;
+    for topic in &response.topics {
         for found in &topic.partitions {
             let at = TopicPartition::new(topic.name, found.partition_index);
             let outcome = match ErrorCode(found.error_code) {
                 ErrorCode::NONE => {
                     Ok(Found { offset: found.offset, timestamp_ms: found.timestamp })
                 }
-                _ => Err(Refusal::new(found.error_code, None)),
+                _ => Err(Rejection::new(found.error_code, None)),
             };
             looked.insert(at, outcome);
         }

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_clear_is_refused_by_its_line() {
+    fn what_is_not_clear_is_rejected_by_its_line() {
         for (text, said) in [
             ("orders,1,20\norders,0,1,500\n", "p, line 2: some rows begin with a group"),
             ("t,0,1.500\n", "p, line 1: \"1.500\" is not an offset"),

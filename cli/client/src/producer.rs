@@ -326,8 +326,8 @@ impl Producer {
         if self.options.acks == 0 {
             return conn.cast(&request).map(Ok);
         }
-        let answer: ProduceResponse<'_> = conn.call(&request)?;
-        let result = answer
+        let response: ProduceResponse<'_> = conn.call(&request)?;
+        let result = response
             .responses
             .first()
             .and_then(|t| t.partition_responses.first())
@@ -373,20 +373,20 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
     let limit = if cluster.is_brief() { BRIEF_IDENTITY_TIMEOUT } else { DELIVERY_TIMEOUT };
     let retries = Retries::within(limit, RETRY_PAUSE);
     loop {
-        let answer: InitProducerIdResponse = match cluster.any().call(&request) {
+        let response: InitProducerIdResponse = match cluster.any().call(&request) {
             Err(error) if is_broken(&error) && retries.pause() => {
                 // If reconnecting fails, the next attempt fails too and reports it.
                 let _ = cluster.reconnect();
                 continue;
             }
-            answer => answer?,
+            response => response?,
         };
-        let code = ErrorCode(answer.error_code);
+        let code = ErrorCode(response.error_code);
         if code.is_ok() {
-            return Ok((ProducerId(answer.producer_id), ProducerEpoch(answer.producer_epoch)));
+            return Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)));
         }
         if !code.is_retriable() || !retries.pause() {
-            check(answer.error_code, "a producer id")?;
+            check(response.error_code, "a producer id")?;
         }
     }
 }

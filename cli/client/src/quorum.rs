@@ -13,7 +13,7 @@ use wire::msg::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterRespon
 use wire::primitives::Uuid;
 
 use crate::cluster::{Cluster, host_port};
-use crate::conn::{check, code_of, refused};
+use crate::conn::{check, check_code, code_of};
 use crate::retries::Retries;
 
 /// The quorum as its leader describes it.
@@ -74,13 +74,13 @@ pub fn describe(cluster: &mut Cluster) -> Result<Quorum> {
     let partition = [PartitionRequest { partition_index: 0 }];
     let topics = [TopicRequest { topic_name: LOG, partitions: (&partition).into() }];
     let request = DescribeQuorumRequest { topics: (&topics).into() };
-    let answer: DescribeQuorumResponse<'_> = cluster.any().call(&request)?;
-    check(answer.error_code, "the metadata quorum")?;
-    let topic = answer.topics.first().context(SILENCE)?;
+    let response: DescribeQuorumResponse<'_> = cluster.any().call(&request)?;
+    check(response.error_code, "the metadata quorum")?;
+    let topic = response.topics.first().context(SILENCE)?;
     let found = topic.partitions.first().context(SILENCE)?;
     check(found.error_code, "the metadata quorum")?;
     let listeners = |id| {
-        let node = answer.nodes.iter().find(|node| node.node_id == id);
+        let node = response.nodes.iter().find(|node| node.node_id == id);
         let listeners = node.map(|node| node.listeners.to_vec()).unwrap_or_default();
         let listener = listeners.iter().map(|it| Listener {
             name: it.name.to_owned(),
@@ -117,11 +117,11 @@ pub fn add(cluster: &mut Cluster, id: i32) -> Result<bool> {
             Step::Done => return Ok(is_replaced),
             Step::Wait(_) if retries.pause() => continue,
             Step::Wait(why) => bail!(why),
-            Step::Remove(former) => ask_to_remove(cluster, former).map(|()| {
+            Step::Remove(former) => request_removal(cluster, former).map(|()| {
                 is_replaced = true;
                 false
             }),
-            Step::Add(found) => ask_to_add(cluster, found).map(|()| true),
+            Step::Add(found) => request_addition(cluster, found).map(|()| true),
         };
         // The controller may be making the same change by itself.
         let is_overtaken =
@@ -182,17 +182,17 @@ impl Quorum {
     }
 }
 
-fn ask_to_remove(cluster: &mut Cluster, voter: &Replica) -> Result<()> {
+fn request_removal(cluster: &mut Cluster, voter: &Replica) -> Result<()> {
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
         voter_id: voter.id,
         voter_directory_id: voter.directory,
     };
-    let answer: RemoveRaftVoterResponse<'_> = cluster.any().call(&request)?;
-    Ok(refused(answer.error_code, answer.error_message)?)
+    let response: RemoveRaftVoterResponse<'_> = cluster.any().call(&request)?;
+    Ok(check_code(response.error_code, response.error_message)?)
 }
 
-fn ask_to_add(cluster: &mut Cluster, found: &Replica) -> Result<()> {
+fn request_addition(cluster: &mut Cluster, found: &Replica) -> Result<()> {
     let listeners = found.listeners.iter();
     let listeners =
         listeners.map(|it| add_voter::Listener { name: &it.name, host: &it.host, port: it.port });
@@ -204,8 +204,8 @@ fn ask_to_add(cluster: &mut Cluster, found: &Replica) -> Result<()> {
         listeners: listeners.collect(),
         ..AddRaftVoterRequest::default()
     };
-    let answer: AddRaftVoterResponse<'_> = cluster.any().call(&request)?;
-    Ok(refused(answer.error_code, answer.error_message)?)
+    let response: AddRaftVoterResponse<'_> = cluster.any().call(&request)?;
+    Ok(check_code(response.error_code, response.error_message)?)
 }
 
 /// Removes a voter from the quorum.
@@ -216,7 +216,7 @@ pub fn remove(cluster: &mut Cluster, id: i32) -> Result<()> {
         let Some(found) = quorum.replica(id, true) else {
             bail!("controller {id} is not a voter; see odradek quorum describe")
         };
-        match ask_to_remove(cluster, found) {
+        match request_removal(cluster, found) {
             Err(failure) if passes(code_of(&failure)) && retries.pause() => {}
             outcome => return outcome.with_context(|| format!("controller {id}")),
         }

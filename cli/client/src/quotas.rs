@@ -10,7 +10,7 @@ use wire::msg::describe_client_quotas::{
 };
 
 use crate::cluster::Cluster;
-use crate::conn::refused;
+use crate::conn::check_code;
 
 /// A quota entity: `user`, `client-id` or `ip`, each with a name, or `None` for the default.
 pub type Holder = BTreeMap<String, Option<String>>;
@@ -44,9 +44,9 @@ pub fn describe(cluster: &mut Cluster, parts: &[(&str, Who)]) -> Result<Vec<(Hol
     });
     let components = components.collect();
     let request = DescribeClientQuotasRequest { components, strict: !parts.is_empty() };
-    let answer: DescribeClientQuotasResponse<'_> = cluster.any().call(&request)?;
-    refused(answer.error_code, answer.error_message)?;
-    let entries = answer.entries.iter().flat_map(|entries| entries.iter()).map(|entry| {
+    let response: DescribeClientQuotasResponse<'_> = cluster.any().call(&request)?;
+    check_code(response.error_code, response.error_message)?;
+    let entries = response.entries.iter().flat_map(|entries| entries.iter()).map(|entry| {
         let parts = entry.entity.iter();
         let holder = parts.map(|it| (it.entity_type.to_owned(), it.entity_name.map(str::to_owned)));
         let limits = entry.values.iter().map(|limit| (limit.key.to_owned(), limit.value));
@@ -72,10 +72,10 @@ pub fn alter(
     });
     let entry = alter_client_quotas::EntryData { entity: parts.collect(), ops: ops.collect() };
     let request = AlterClientQuotasRequest { entries: vec![entry].into(), validate_only: false };
-    let answer: AlterClientQuotasResponse<'_> = cluster.any().call(&request)?;
+    let response: AlterClientQuotasResponse<'_> = cluster.any().call(&request)?;
     let told =
-        answer.entries.first().context("the broker's response has no entry for the quota")?;
-    Ok(refused(told.error_code, told.error_message)?)
+        response.entries.first().context("the broker's response has no entry for the quota")?;
+    Ok(check_code(told.error_code, told.error_message)?)
 }
 
 /// A quota entity in the command line's syntax.

@@ -172,7 +172,7 @@ fn at_time(groups: &mut Groups, partitions: &BTreeSet<TopicPartition>, ms: i64) 
                 plan.notes.push(Note::NoRecordAtTime(at.clone()));
                 ends[&at]
             }
-            Err(refusal) => return Err(refusal).with_context(|| at.to_string()),
+            Err(rejection) => return Err(rejection).with_context(|| at.to_string()),
         };
         plan.offsets.insert(at, offset);
     }

@@ -54,20 +54,20 @@ pub fn other_unit(ms: i64) -> Option<String> {
 
 /// Milliseconds of `PnDTnHnMnS`, whose parts may be left out; negative where it begins with `-`.
 pub fn span(text: &str) -> Result<i64> {
-    let refusal = || format!("{text:?} is not of the form PnDTnHnMnS");
+    let rejection = || format!("{text:?} is not of the form PnDTnHnMnS");
     let upper = text.to_ascii_uppercase();
     let (sign, rest) = match upper.strip_prefix('-') {
         Some(rest) => (-1.0, rest),
         None => (1.0, upper.as_str()),
     };
-    let rest = rest.strip_prefix('P').with_context(refusal)?;
+    let rest = rest.strip_prefix('P').with_context(rejection)?;
     let (days, clock) = rest.split_once('T').unwrap_or((rest, ""));
     if rest.is_empty() || rest.ends_with('T') {
-        bail!(refusal());
+        bail!(rejection());
     }
-    let days = units(days, &[('D', 86_400_000.0)]).with_context(refusal)?;
+    let days = units(days, &[('D', 86_400_000.0)]).with_context(rejection)?;
     let units_of_day = [('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)];
-    let clock = units(clock, &units_of_day).with_context(refusal)?;
+    let clock = units(clock, &units_of_day).with_context(rejection)?;
     Ok((sign * (days + clock)) as i64)
 }
 

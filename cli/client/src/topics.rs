@@ -15,7 +15,7 @@ use wire::primitives::Uuid;
 pub use connection::NewTopic;
 
 use crate::cluster::Cluster;
-use crate::conn::{Refusal, check_with};
+use crate::conn::{Rejection, check_with};
 use crate::partitions::{TopicPartition, by_topic};
 
 /// What else is lost with the records of a topic, if it is the schema registry's.
@@ -63,8 +63,8 @@ pub fn grow(
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let answer: CreatePartitionsResponse<'_> = cluster.any().call(&request)?;
-    let result = answer.results.first().context(SILENCE)?;
+    let response: CreatePartitionsResponse<'_> = cluster.any().call(&request)?;
+    let result = response.results.first().context(SILENCE)?;
     check_with(result.error_code, result.error_message, &format!("topic {topic}"))
 }
 
@@ -73,7 +73,7 @@ pub fn grow(
 pub fn delete_records(
     cluster: &mut Cluster,
     before: &BTreeMap<TopicPartition, i64>,
-) -> Result<BTreeMap<TopicPartition, Result<i64, Refusal>>> {
+) -> Result<BTreeMap<TopicPartition, Result<i64, Rejection>>> {
     let names: Vec<&str> = before.keys().map(|at| &*at.topic).collect();
     let topics = cluster.topics_of(names)?;
     let mut outcomes = BTreeMap::new();
@@ -82,7 +82,7 @@ pub fn delete_records(
         match topics.get(&at.topic).and_then(|topic| topic.partition(at.partition)) {
             Some(partition) => leaders.entry(partition.leader).or_default().push((at, offset)),
             None => {
-                let gone = Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
+                let gone = Rejection::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
                 outcomes.insert(at.clone(), Err(gone));
             }
         }
@@ -100,12 +100,12 @@ pub fn delete_records(
             topics: topics.collect::<Vec<_>>().into(),
             timeout_ms: TIMEOUT_MS,
         };
-        let answer: DeleteRecordsResponse<'_> = cluster.broker(leader)?.call(&request)?;
-        for topic in &answer.topics {
+        let response: DeleteRecordsResponse<'_> = cluster.broker(leader)?.call(&request)?;
+        for topic in &response.topics {
             outcomes.extend(topic.partitions.iter().map(|it| {
                 let outcome = match ErrorCode(it.error_code) {
                     ErrorCode::NONE => Ok(it.low_watermark),
-                    _ => Err(Refusal::new(it.error_code, None)),
+                    _ => Err(Rejection::new(it.error_code, None)),
                 };
                 (TopicPartition::new(topic.name, it.partition_index), outcome)
             }));

@@ -13,7 +13,7 @@ use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse}
 use wire::msg::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 
 use crate::cluster::{Cluster, host_port};
-use crate::conn::{Conn, check_with, code_of, refused};
+use crate::conn::{Conn, check_code, check_with, code_of};
 use crate::gaps::Gaps;
 use crate::groups::is_coordinator_error;
 use crate::partitions::TopicPartition;
@@ -69,7 +69,7 @@ pub fn open(cluster: &mut Cluster, gaps: &mut Gaps) -> Result<Vec<(String, Trans
         let request =
             ListTransactionsRequest { state_filters, duration_filter: -1, ..Default::default() };
         let listed: ListTransactionsResponse<'_> = conn.call(&request)?;
-        refused(listed.error_code, None)?;
+        check_code(listed.error_code, None)?;
         let ids = listed.transaction_states.iter().map(|it| it.transactional_id.to_owned());
         let ids: Vec<String> = ids.collect();
         if ids.is_empty() {
@@ -106,10 +106,10 @@ pub fn list(
             duration_filter: open_for_ms,
             ..ListTransactionsRequest::default()
         };
-        let answer: ListTransactionsResponse<'_> = conn.call(&request)?;
-        refused(answer.error_code, None)?;
-        unknown_state = answer.unknown_state_filters.first().map(str::to_owned);
-        let listed = answer.transaction_states.iter().map(|txn| Listed {
+        let response: ListTransactionsResponse<'_> = conn.call(&request)?;
+        check_code(response.error_code, None)?;
+        unknown_state = response.unknown_state_filters.first().map(str::to_owned);
+        let listed = response.transaction_states.iter().map(|txn| Listed {
             id: txn.transactional_id.to_owned(),
             producer_id: txn.producer_id,
             state: txn.transaction_state.to_owned(),
@@ -125,12 +125,12 @@ pub fn list(
 
 /// The newest transaction of an id.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
-    let found = ask(cluster, id, |conn| {
+    let found = send_request(cluster, id, |conn| {
         let ids = [id];
         let request = DescribeTransactionsRequest { transactional_ids: (&ids).into() };
-        let answer: DescribeTransactionsResponse<'_> = conn.call(&request)?;
-        let found = answer.transaction_states.first().context(SILENCE)?;
-        refused(found.error_code, None)?;
+        let response: DescribeTransactionsResponse<'_> = conn.call(&request)?;
+        let found = response.transaction_states.first().context(SILENCE)?;
+        check_code(found.error_code, None)?;
         Ok(Transaction::of(&found))
     });
     found.with_context(|| format!("transactional id {id}"))
@@ -141,21 +141,21 @@ pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
 pub fn abort(cluster: &mut Cluster, id: &str) -> Result<()> {
     // Describe first, because InitProducerId would create an unknown id.
     let timeout_ms = describe(cluster, id)?.timeout_ms.max(1);
-    let taken = ask(cluster, id, |conn| {
+    let taken = send_request(cluster, id, |conn| {
         let request = InitProducerIdRequest {
             transactional_id: Some(id),
             transaction_timeout_ms: timeout_ms,
             ..InitProducerIdRequest::default()
         };
-        let answer: InitProducerIdResponse = conn.call(&request)?;
-        Ok(refused(answer.error_code, None)?)
+        let response: InitProducerIdResponse = conn.call(&request)?;
+        Ok(check_code(response.error_code, None)?)
     });
     taken.with_context(|| format!("transactional id {id}"))
 }
 
 /// Sends a request to the transaction coordinator. Retries until the timeout while the coordinator
 /// is not ready or the transaction is ending.
-fn ask<T>(
+fn send_request<T>(
     cluster: &mut Cluster,
     id: &str,
     mut request: impl FnMut(&mut Conn) -> Result<T>,

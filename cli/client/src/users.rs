@@ -12,7 +12,7 @@ use wire::msg::describe_user_scram_credentials::{
 };
 
 use crate::cluster::Cluster;
-use crate::conn::{Refusal, refused};
+use crate::conn::{Rejection, check_code};
 
 /// The SCRAM mechanisms with Kafka's numeric codes.
 pub const MECHANISMS: [(i8, &str, Hash); 2] =
@@ -23,7 +23,7 @@ pub const MECHANISMS: [(i8, &str, Hash); 2] =
 pub struct User {
     pub name: String,
     /// The mechanisms with their iteration counts, or the broker's error for this user.
-    pub logins: Result<Vec<(&'static str, i32)>, Refusal>,
+    pub logins: Result<Vec<(&'static str, i32)>, Rejection>,
 }
 
 /// A credential to set: mechanism, iterations, password.
@@ -39,15 +39,15 @@ pub fn describe(cluster: &mut Cluster, names: &[&str]) -> Result<Vec<User>> {
     let users = names.iter().map(|name| UserName { name }).collect();
     let request =
         DescribeUserScramCredentialsRequest { users: (!names.is_empty()).then_some(users) };
-    let answer: DescribeUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
-    refused(answer.error_code, answer.error_message)?;
+    let response: DescribeUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
+    check_code(response.error_code, response.error_message)?;
     let name = |number: i8| {
         let known = MECHANISMS.iter().find(|(id, ..)| *id == number);
         known.map_or("unknown", |(_, name, _)| name)
     };
-    let users = answer.results.iter().map(|user| User {
+    let users = response.results.iter().map(|user| User {
         name: user.user.to_owned(),
-        logins: refused(user.error_code, user.error_message).map(|()| {
+        logins: check_code(user.error_code, user.error_message).map(|()| {
             let infos = user.credential_infos.iter();
             infos.map(|info| (name(info.mechanism), info.iterations)).collect()
         }),
@@ -88,9 +88,9 @@ pub fn alter(
         deletions: deletions.collect(),
         upsertions: upsertions.collect(),
     };
-    let answer: AlterUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
-    for told in &answer.results {
-        refused(told.error_code, told.error_message)?;
+    let response: AlterUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
+    for told in &response.results {
+        check_code(told.error_code, told.error_message)?;
     }
     Ok(())
 }

@@ -49,8 +49,8 @@ impl Conn {
         }];
         let request =
             CreateTopicsRequest { topics: (&topics).into(), timeout_ms, ..Default::default() };
-        let answer: CreateTopicsResponse<'_> = self.call(&request)?;
-        let result = answer.topics.first().context(SILENCE)?;
+        let response: CreateTopicsResponse<'_> = self.call(&request)?;
+        let result = response.topics.first().context(SILENCE)?;
         check_with(result.error_code, result.error_message, &format!("topic {}", new.name))
     }
 
@@ -66,8 +66,8 @@ impl Conn {
         } else {
             request.topic_names = (&plain).into();
         }
-        let answer: DeleteTopicsResponse<'_> = self.call(&request)?;
-        let result = answer.responses.first().context(SILENCE)?;
+        let response: DeleteTopicsResponse<'_> = self.call(&request)?;
+        let result = response.responses.first().context(SILENCE)?;
         check_with(result.error_code, result.error_message, &format!("topic {name}"))
     }
 

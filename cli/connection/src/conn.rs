@@ -170,8 +170,8 @@ impl Conn {
             let request = SaslAuthenticateRequest { auth_bytes: &message };
             let sent_at = Instant::now();
             let told: SaslAuthenticateResponse<'_> = self.call(&request)?;
-            refused(told.error_code, told.error_message)?;
-            next = exchange.answer(told.auth_bytes)?;
+            check_code(told.error_code, told.error_message)?;
+            next = exchange.respond(told.auth_bytes)?;
             if let (None, Ok(lifetime_ms @ 1..)) = (&next, u64::try_from(told.session_lifetime_ms))
             {
                 // Kafka's clients also re-authenticate at 85 to 95 percent of the session lifetime.
@@ -219,9 +219,9 @@ impl Conn {
     ) -> Result<R> {
         self.renew_login()?;
         let (frame, sent) = self.client.request(request)?;
-        self.stream.socket().set_read_timeout(Some(limit + ANSWER_TIMEOUT))?;
+        self.stream.socket().set_read_timeout(Some(limit + RESPONSE_TIMEOUT))?;
         self.request(&frame, Q::NAME)?;
-        self.stream.socket().set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        self.stream.socket().set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         Ok(sent.read(&self.response)?)
     }
 
@@ -340,13 +340,13 @@ pub fn is_timeout(error: &anyhow::Error) -> bool {
 
 /// An error that a broker returned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     pub code: ErrorCode,
     /// The broker's own message, or the standard text of the error code.
     pub message: String,
 }
 
-impl Refusal {
+impl Rejection {
     /// Uses the broker's error message if it sent one.
     pub fn new(code: i16, message: Option<&str>) -> Self {
         let code = ErrorCode(code);
@@ -356,13 +356,13 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.message, self.code.name())
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for Rejection {}
 
 /// Turns an error code into an error that says what failed.
 pub fn check(code: i16, what: &str) -> Result<()> {
@@ -371,14 +371,14 @@ pub fn check(code: i16, what: &str) -> Result<()> {
 
 /// Like [`check`], but uses the broker's error message if it sent one.
 pub fn check_with(code: i16, message: Option<&str>, what: &str) -> Result<()> {
-    refused(code, message).with_context(|| what.to_owned())
+    check_code(code, message).with_context(|| what.to_owned())
 }
 
-/// Turns any error code other than NONE into a [`Refusal`].
-pub fn refused(code: i16, message: Option<&str>) -> Result<(), Refusal> {
+/// Turns any error code other than NONE into a [`Rejection`].
+pub fn check_code(code: i16, message: Option<&str>) -> Result<(), Rejection> {
     match ErrorCode(code) {
         ErrorCode::NONE => Ok(()),
-        _ => Err(Refusal::new(code, message)),
+        _ => Err(Rejection::new(code, message)),
     }
 }
 
@@ -394,7 +394,7 @@ const OFFLINE: &str = "There is no leader for this topic-partition, so it is off
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The response timeout. It is longer than any wait time that our requests specify.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The limit on a response, well above our largest Fetch response. A larger length prefix means that the peer
 /// is not a broker.
@@ -416,7 +416,7 @@ mod tests {
             stream.shutdown(Shutdown::Write)?;
             io::copy(&mut stream, &mut io::sink())
         });
-        Conn::open_within(&address, &Access::default(), ANSWER_TIMEOUT).expect_err("no broker")
+        Conn::open_within(&address, &Access::default(), RESPONSE_TIMEOUT).expect_err("no broker")
     }
 
     #[test]
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn a_partition_without_a_leader_is_called_offline() {
-        let text = Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None).to_string();
+        let text = Rejection::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None).to_string();
         assert!(text.contains("offline") && !text.contains("election"), "{text}");
     }
 }

@@ -9,6 +9,6 @@ mod conn;
 
 pub use admin::{KeyType, NewTopic};
 pub use conn::{
-    ANSWER_TIMEOUT, Access, Conn, Greeting, LocalBroker, Refusal, check, check_with, is_broken,
-    is_timeout, refused,
+    Access, Conn, Greeting, LocalBroker, RESPONSE_TIMEOUT, Rejection, check, check_code,
+    check_with, is_broken, is_timeout,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use clap::Parser;
 use client::cluster::{Cluster, host_port};
-use client::conn::{Access, Conn, refused};
+use client::conn::{Access, Conn, check_code};
 use client::retries::Retries;
 use cold::BTreeMap;
 use wire::api_key::ApiKey;
@@ -69,7 +69,7 @@ fn versions(address: &str, access: &Access) -> Result<Vec<ApiVersion>> {
         client_software_version: env!("CARGO_PKG_VERSION"),
         ..Default::default()
     })?;
-    refused(response.error_code, None)?;
+    check_code(response.error_code, None)?;
     Ok(response.api_keys.to_vec())
 }
 

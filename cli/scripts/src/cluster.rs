@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser};
 use client::cluster::{Cluster, host_port};
-use client::conn::{Refusal, refused};
+use client::conn::{Rejection, check_code};
 use cold::Sort as _;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{
@@ -104,7 +104,7 @@ fn describe(
     let request =
         DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
     let response: DescribeClusterResponse<'_> = cluster.any().call(&request)?;
-    refused(response.error_code, response.error_message)?;
+    check_code(response.error_code, response.error_message)?;
     Ok(response)
 }
 
@@ -115,14 +115,15 @@ fn unregister(cluster: &mut Cluster, kind: i8, broker_id: i32) -> Result<()> {
         let id = described.controller_id;
         let active = described.brokers.iter().find(|it| it.broker_id == id);
         let address = active.map(|it| host_port(it.host, it.port));
-        cluster.learn(id, &address.ok_or_else(|| Refusal::new(ErrorCode::NOT_CONTROLLER.0, None))?);
+        cluster
+            .learn(id, &address.ok_or_else(|| Rejection::new(ErrorCode::NOT_CONTROLLER.0, None))?);
         cluster.broker(id)?
     } else {
         cluster.any()
     };
     let response: UnregisterBrokerResponse<'_> =
         conn.call(&UnregisterBrokerRequest { broker_id, for_good: false })?;
-    Ok(refused(response.error_code, response.error_message)?)
+    Ok(check_code(response.error_code, response.error_message)?)
 }
 
 fn table(mut nodes: Vec<DescribeClusterBroker<'_>>, kind: i8) -> String {

@@ -378,12 +378,12 @@ mod tests {
 
     /// The expected texts are what Kafka 4.3.1 printed for the same arguments.
     #[test]
-    fn names_are_asked_for_in_kafkas_words() {
+    fn names_are_required_in_kafkas_words() {
         let said = |args: &[&str]| {
             let args: Vec<_> = args.iter().map(OsString::from).collect();
             let options: Options = parse("kafka-configs", &args).expect("options");
             let entity = entity(&options).expect("an entity");
-            check_name(&options, &entity).map_or_else(|refused| refused.0, |()| "OK".to_owned())
+            check_name(&options, &entity).map_or_else(|rejected| rejected.0, |()| "OK".to_owned())
         };
         for (args, text) in [
             (

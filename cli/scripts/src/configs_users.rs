@@ -107,11 +107,11 @@ impl Parts {
                     println!("SCRAM credential configs for user-principal '{name}' are {logins}");
                 }
                 // A user may have quotas but no credentials.
-                Err(refusal) if refusal.code == ErrorCode::RESOURCE_NOT_FOUND => {}
-                Err(refusal) => println!(
+                Err(rejection) if rejection.code == ErrorCode::RESOURCE_NOT_FOUND => {}
+                Err(rejection) => println!(
                     "Error retrieving SCRAM credential configs for user-principal '{name}': \
                      ExecutionException: {}",
-                    exception(&refusal.into())
+                    exception(&rejection.into())
                 ),
             }
         }

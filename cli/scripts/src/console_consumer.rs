@@ -18,7 +18,7 @@ use client::{names, times};
 
 use crate::console_format::RecordFormat;
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, wait, warn_deprecated};
+use crate::{Failed, parse, reject_unsupported, short, wait, warn_deprecated};
 
 /// Read data from Kafka topics and output it to standard output.
 #[derive(Debug, Parser)]
@@ -134,7 +134,7 @@ fn check(options: &Options) -> Result<(), Failed> {
     } else if options.offset.is_some() {
         return Err("The partition is required when offset is specified.".into());
     }
-    refuse_unsupported(&[(
+    reject_unsupported(&[(
         "enable-systest-events",
         options.enable_systest_events,
         "it is for Kafka's own tests",
@@ -201,21 +201,21 @@ fn plan(options: &Options) -> Result<Plan, Failed> {
 /// The reset policy for a group without committed offsets.
 fn reset(options: &Options, properties: &mut Properties) -> Result<Reset, Failed> {
     let key = "auto.offset.reset";
-    let Some(asked) = properties.text(key) else { return Ok(end(options)) };
-    if options.from_beginning && asked != "earliest" {
+    let Some(requested) = properties.text(key) else { return Ok(end(options)) };
+    if options.from_beginning && requested != "earliest" {
         return Err(format!(
-            "Can't simultaneously specify --from-beginning and '{key}={asked}', please remove one \
+            "Can't simultaneously specify --from-beginning and '{key}={requested}', please remove one \
              option"
         )
         .into());
     }
-    match (&*asked, asked.strip_prefix("by_duration:").map(times::span)) {
+    match (&*requested, requested.strip_prefix("by_duration:").map(times::span)) {
         ("earliest", _) => Ok(Reset::Earliest),
         ("latest", _) => Ok(Reset::Latest),
-        ("none", _) => Ok(Reset::Refuse),
+        ("none", _) => Ok(Reset::Reject),
         (_, Some(Ok(span_ms @ 0..))) => Ok(Reset::Ago(span_ms)),
         _ => Err(format!(
-            "Invalid value {asked} for configuration {key}: the value must be either 'earliest', \
+            "Invalid value {requested} for configuration {key}: the value must be either 'earliest', \
              'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
         )
         .into()),
@@ -260,8 +260,8 @@ fn strategies(properties: &mut Properties) -> Result<Vec<Strategy>, Failed> {
 fn read_committed(options: &Options, properties: &mut Properties) -> Result<bool, Failed> {
     let levels = [("read_uncommitted", false), ("read_committed", true)];
     let mut by_option = Properties::new("--isolation-level");
-    let asked = options.isolation_level.iter().map(|it| format!("isolation.level={it}"));
-    by_option.add(&asked.collect::<Vec<_>>())?;
+    let requested = options.isolation_level.iter().map(|it| format!("isolation.level={it}"));
+    by_option.add(&requested.collect::<Vec<_>>())?;
     let by_option = by_option.choose("isolation.level", &levels)?;
     Ok(by_option.or(properties.choose("isolation.level", &levels)?).unwrap_or(false))
 }
@@ -332,7 +332,7 @@ fn format(options: &Options) -> Result<RecordFormat, Failed> {
         }
     }
     let format = RecordFormat::read(options.formatter.as_deref(), &mut properties)?;
-    properties.refuse_rest()?;
+    properties.reject_rest()?;
     Ok(format)
 }
 
@@ -368,8 +368,8 @@ mod tests {
         let (range, sticky) = ("RangeAssignor", "CooperativeStickyAssignor");
         assert_eq!(of(&[range, sticky]).expect("both"), Strategy::DEFAULT);
         assert_eq!(of(&[sticky]).expect("one"), [Strategy::CooperativeSticky]);
-        let refused = of(&[range, "RoundRobinAssignor"]).expect_err("the second").0;
-        assert!(refused.contains("RoundRobinAssignor is not supported"), "{refused}");
+        let rejected = of(&[range, "RoundRobinAssignor"]).expect_err("the second").0;
+        assert!(rejected.contains("RoundRobinAssignor is not supported"), "{rejected}");
         let plan = planned("client.id=me", &[]).expect("the default");
         assert_eq!(plan.member.strategies, Strategy::DEFAULT);
     }
@@ -384,7 +384,7 @@ mod tests {
         for (value, reset) in [
             ("earliest", Reset::Earliest),
             ("latest", Reset::Latest),
-            ("none", Reset::Refuse),
+            ("none", Reset::Reject),
             ("by_duration:PT0S", Reset::Ago(0)),
             ("by_duration:pt1h", Reset::Ago(3_600_000)),
             ("by_duration:P1DT2H3M4.5S", Reset::Ago(93_784_500)),
@@ -393,8 +393,8 @@ mod tests {
             assert_eq!(of(value, &["--from-beginning"]).is_ok(), value == "earliest", "{value}");
         }
         for value in ["NONE", "", "by_duration", "by_duration:1h", "by_duration:-PT1H"] {
-            let refused = of(value, &[]).expect_err(value).0;
-            assert!(refused.contains("of the format 'by_duration:"), "{refused}");
+            let rejected = of(value, &[]).expect_err(value).0;
+            assert!(rejected.contains("of the format 'by_duration:"), "{rejected}");
         }
         let plan = planned("auto.offset.reset=earliest", &["--partition", "0"]).expect("a plan");
         assert!(matches!(plan.start, Start::End(Reset::Latest)));

@@ -266,7 +266,7 @@ mod tests {
         let mut read = Properties::new("--formatter-property");
         read.add(&properties)?;
         let format = RecordFormat::read(None, &mut read)?;
-        read.refuse_rest()?;
+        read.reject_rest()?;
         let headers = [("h".to_owned(), Some(b"v".to_vec())), ("i".to_owned(), None)];
         let record = RecordView {
             topic: "t",

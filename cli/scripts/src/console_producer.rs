@@ -14,7 +14,7 @@ use client::producer::{Producer, ProducerOptions, Turns};
 use commands::args::Codec;
 
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, wait, warn_deprecated};
+use crate::{Failed, parse, reject_unsupported, short, wait, warn_deprecated};
 
 /// Read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
@@ -89,7 +89,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let Some(bootstrap) = &options.bootstrap_server else {
         return Err("Missing required argument \"[bootstrap-server]\"".into());
     };
-    refuse_unsupported(&[
+    reject_unsupported(&[
         ("line-reader", options.line_reader != LINE_READER, "other readers are Java classes"),
         (
             "max-memory-bytes",
@@ -133,11 +133,11 @@ fn producer(options: &Options, servers: &str) -> Result<Plan, Failed> {
         .collect();
     let codecs: Vec<_> = codecs.iter().map(|(name, codec)| (name.as_str(), *codec)).collect();
     let acks = [("all", -1), ("-1", -1), ("1", 1), ("0", 0)];
-    let mut asked = Properties::new("--request-required-acks");
-    asked.add(
+    let mut requested = Properties::new("--request-required-acks");
+    requested.add(
         &options.request_required_acks.iter().map(|it| format!("acks={it}")).collect::<Vec<_>>(),
     )?;
-    let of_option = asked.choose("acks", &acks)?;
+    let of_option = requested.choose("acks", &acks)?;
     let of_property = properties.choose("acks", &acks)?;
     let millis = |ms: Option<u64>| ms.map(Duration::from_millis);
     let codec = properties.choose("compression.type", &codecs)?;
@@ -208,7 +208,7 @@ fn line_format(options: &Options) -> Result<LineFormat, Failed> {
         headers_key_separator,
         null_marker: properties.take("null.marker"),
     };
-    properties.refuse_rest()?;
+    properties.reject_rest()?;
     if format.parse_headers && format.headers_separator == format.headers_key_separator {
         return Err("headers.separator and headers.key.separator may not be equal".into());
     }
@@ -338,10 +338,10 @@ mod tests {
         assert_eq!(read.headers, [(&b"h1"[..], Some(&b"v1"[..])), (b"h2", None)]);
         let read = line.parse(1, b"NUL\tNUL\tNUL").expect("nothing at all");
         assert!(read.key.is_none() && read.value.is_none() && read.headers.is_empty());
-        let refused = line.parse(7, b"none").err().expect("no headers").to_string();
-        assert_eq!(refused, "No headers delimiter found on line number 7: 'none'");
-        let refused = line.parse(7, b"h\tk\tv").err().expect("no pair").to_string();
-        assert_eq!(refused, "No header key separator found in pair 'h' on line number 7");
+        let rejected = line.parse(7, b"none").err().expect("no headers").to_string();
+        assert_eq!(rejected, "No headers delimiter found on line number 7: 'none'");
+        let rejected = line.parse(7, b"h\tk\tv").err().expect("no pair").to_string();
+        assert_eq!(rejected, "No header key separator found in pair 'h' on line number 7");
         let line = format(&["parse.key=true", "key.separator=:", "ignore.error=true"]);
         assert_eq!(line.parse(1, b"none").expect("ignored").value, Some(&b"none"[..]));
         assert_eq!(line.parse(1, b"a:b").expect("both").key, Some(&b"a"[..]));

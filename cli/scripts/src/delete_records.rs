@@ -41,7 +41,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     for (at, outcome) in outcomes {
         match outcome {
             Ok(start) => println!("partition: {at}\tlow_watermark: {start}"),
-            Err(refusal) => println!("partition: {at}\terror: {}", exception(&refusal.into())),
+            Err(rejection) => println!("partition: {at}\terror: {}", exception(&rejection.into())),
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -90,11 +90,14 @@ mod tests {
         let of = |entries: &str| offsets(&format!(r#"{{"partitions":[{entries}],"version":1}}"#));
         let read = of(entry).expect("one");
         assert_eq!(read, [(TopicPartition::new("t", 1), 5)].into());
-        let refused = |entries: &str| of(entries).expect_err("wrong").0;
-        let twice = refused(&format!("{entry},{entry}"));
+        let rejected = |entries: &str| of(entries).expect_err("wrong").0;
+        let twice = rejected(&format!("{entry},{entry}"));
         assert_eq!(twice, "Offset json file contains duplicate topic partitions: t-1");
-        assert!(refused(r#"{"topic": "t"}"#).contains("partition"));
-        let refused = offsets("{\n  \"partitions\": [,]\n}").expect_err("no JSON").0;
-        assert!(refused.starts_with(NOT_JSON) && refused.contains("line 2 column 18"), "{refused}");
+        assert!(rejected(r#"{"topic": "t"}"#).contains("partition"));
+        let rejected = offsets("{\n  \"partitions\": [,]\n}").expect_err("no JSON").0;
+        assert!(
+            rejected.starts_with(NOT_JSON) && rejected.contains("line 2 column 18"),
+            "{rejected}"
+        );
     }
 }

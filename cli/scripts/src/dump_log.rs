@@ -9,7 +9,7 @@ use files::dump::{Decoder, DumpOptions, dump};
 use files::segment::{extension, read_index, read_time_index};
 use files::verify::index_faults;
 
-use crate::{Failed, parse, refuse_unsupported, short};
+use crate::{Failed, parse, reject_unsupported, short};
 
 /// Parse a log file and dump its contents to the console.
 #[derive(Debug, Parser)]
@@ -67,7 +67,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     };
     let other = |class: &Option<String>| class.as_deref().is_some_and(|it| it != STRING_DECODER);
     let decoders = "it is for logs that this version of Odradek does not write";
-    refuse_unsupported(&[
+    reject_unsupported(&[
         ("key-decoder-class", other(&options.key_decoder_class), "decoders are Java classes"),
         ("value-decoder-class", other(&options.value_decoder_class), "decoders are Java classes"),
         ("transaction-log-decoder", options.transaction_log_decoder, decoders),

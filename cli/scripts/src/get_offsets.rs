@@ -54,19 +54,19 @@ fn print(options: &Options) -> Result<(), Failed> {
     let partitions: BTreeSet<_> =
         topics.flat_map(|topic| topic.every().collect::<Vec<_>>()).collect();
     let chosen = partitions.into_iter().filter(|at| wanted.iter().any(|it| it.holds(at)));
-    let asked: BTreeMap<_, _> = chosen.map(|at| (at, time)).collect();
-    if asked.is_empty() {
+    let requested: BTreeMap<_, _> = chosen.map(|at| (at, time)).collect();
+    if requested.is_empty() {
         return Err("Could not match any topic-partitions with the specified filters".into());
     }
-    for (at, found) in look_up(&mut cluster, &asked).map_err(short)? {
+    for (at, found) in look_up(&mut cluster, &requested).map_err(short)? {
         match found {
             Ok(found) if found.offset >= 0 => {
                 println!("{}:{}:{}", at.topic, at.partition, found.offset);
             }
             Ok(_) => {}
-            Err(refusal) => eprintln!(
+            Err(rejection) => eprintln!(
                 "Skip getting offsets for topic-partition {at} due to error: {}",
-                refusal.message
+                rejection.message
             ),
         }
     }

@@ -33,7 +33,7 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{Args, Parser};
 use client::cluster::Cluster;
-use client::conn::refusal;
+use client::conn::rejection;
 
 use self::properties::Properties;
 pub use self::server_start::Serve;
@@ -177,7 +177,7 @@ fn warn_deprecated(word: &str, args: &[OsString], deprecated: &[(&str, &str)]) {
 }
 
 /// Rejects options that Odradek does not support.
-fn refuse_unsupported(given: &[(&str, bool, &str)]) -> Result<(), Failed> {
+fn reject_unsupported(given: &[(&str, bool, &str)]) -> Result<(), Failed> {
     match given.iter().find(|(_, given, _)| *given) {
         Some((option, _, why)) => Err(format!("Option {option} is not supported: {why}").into()),
         None => Ok(()),
@@ -227,18 +227,18 @@ impl Server {
 
 /// The message that Kafka prints for an error: the broker's own if the broker returned the error.
 fn message(error: &anyhow::Error) -> String {
-    match refusal(error) {
-        Some(refusal) => refusal.message.clone(),
+    match rejection(error) {
+        Some(rejection) => rejection.message.clone(),
         None => format!("{error:#}"),
     }
 }
 
 /// The class name and message of the exception that Kafka's client throws for a broker error.
 fn exception(error: &anyhow::Error) -> String {
-    match refusal(error) {
-        Some(refusal) => {
-            let name = exception_name(refusal.code.name());
-            format!("org.apache.kafka.common.errors.{name}: {}", refusal.message)
+    match rejection(error) {
+        Some(rejection) => {
+            let name = exception_name(rejection.code.name());
+            format!("org.apache.kafka.common.errors.{name}: {}", rejection.message)
         }
         None => format!("{error:#}"),
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Parser;
 use client::cluster::Cluster;
-use client::conn::{Refusal, check};
+use client::conn::{Rejection, check};
 use cold::BTreeSet;
 use serde_json::{Value, json};
 use wire::error_code::ErrorCode;
@@ -80,9 +80,9 @@ fn brokers(list: &str, there: &[i32]) -> Result<Vec<i32>, Failed> {
 
 fn dirs_of(cluster: &mut Cluster, broker: i32, topics: &BTreeSet<&str>) -> Result<Vec<Value>> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let answer: DescribeLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
-    check(answer.error_code, &format!("log directories of broker {broker}"))?;
-    let dirs = answer.results.iter().map(|dir| {
+    let response: DescribeLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
+    check(response.error_code, &format!("log directories of broker {broker}"))?;
+    let dirs = response.results.iter().map(|dir| {
         let chosen = dir.topics.iter();
         let chosen = chosen.filter(|topic| topics.is_empty() || topics.contains(topic.name));
         let partitions = chosen.flat_map(|topic| {
@@ -97,7 +97,7 @@ fn dirs_of(cluster: &mut Cluster, broker: i32, topics: &BTreeSet<&str>) -> Resul
             })
         });
         let failed = !ErrorCode(dir.error_code).is_ok();
-        let error = failed.then(|| exception(&Refusal::new(dir.error_code, None).into()));
+        let error = failed.then(|| exception(&Rejection::new(dir.error_code, None).into()));
         let partitions: Vec<_> = partitions.collect();
         json!({"partitions": partitions, "error": error, "logDir": dir.log_dir})
     });
@@ -116,7 +116,7 @@ mod tests {
     fn brokers_that_are_not_there_are_told() {
         assert_eq!(brokers("", &[1, 2]).expect("all"), [1, 2]);
         assert_eq!(brokers("2", &[1, 2]).expect("one"), [2]);
-        let refused = brokers("1,9", &[1]).expect_err("no 9").0;
-        assert!(refused.ends_with("--broker-list: 9. Current existent brokers: 1"), "{refused}");
+        let rejected = brokers("1,9", &[1]).expect_err("no 9").0;
+        assert!(rejected.ends_with("--broker-list: 9. Current existent brokers: 1"), "{rejected}");
     }
 }

@@ -128,7 +128,7 @@ impl Properties {
     /// ones, and rejects the others.
     pub(super) fn warn_or_reject_rest(mut self) -> Result<(), Failed> {
         let unused = self.take_unused();
-        self.refuse_rest()?;
+        self.reject_rest()?;
         if !unused.is_empty() {
             let unused = unused.join(", ");
             eprintln!("These configurations '[{unused}]' were supplied but are not used.");
@@ -156,7 +156,7 @@ impl Properties {
     }
 
     /// Fails if any property was not consumed.
-    pub(super) fn refuse_rest(self) -> Result<(), Failed> {
+    pub(super) fn reject_rest(self) -> Result<(), Failed> {
         match self.left.first_key_value() {
             Some((key, _)) => {
                 let key = &self.shown[key];
@@ -280,21 +280,21 @@ mod tests {
         assert_eq!(properties.access("h:1", "x").expect("plain").client_id, "shop");
         assert_eq!(properties.take("key.separator").as_deref(), Some("\t"));
         std::fs::write(file.path(), "a=1\nb=C:\\users\n").expect("writable");
-        let refused = Properties::new("x").read_file(file.path()).expect_err("no escape").0;
-        assert!(refused.contains(", line 2: "), "{refused}");
+        let rejected = Properties::new("x").read_file(file.path()).expect_err("no escape").0;
+        assert!(rejected.contains(", line 2: "), "{rejected}");
     }
 
     #[test]
-    fn what_would_do_something_is_refused_by_name() {
+    fn what_would_do_something_is_rejected_by_name() {
         let mut properties = Properties::new("--command-property");
         properties.add(&["client.id=me".into(), "acks=1".into()]).expect("properties");
         assert_eq!(properties.access("h:1", "x").expect("plain").client_id, "me");
-        let refused = properties.refuse_rest().expect_err("acks is left").0;
-        assert!(refused.contains("--command-property: acks=1"), "{refused}");
+        let rejected = properties.reject_rest().expect_err("acks is left").0;
+        assert!(rejected.contains("--command-property: acks=1"), "{rejected}");
         let of = |given: &str| {
             let mut properties = Properties::new("--command-property");
             properties.add(&["linger.ms=5".into(), given.into()]).expect("properties");
-            properties.warn_or_reject_rest().map_err(|refused| refused.0)
+            properties.warn_or_reject_rest().map_err(|rejected| rejected.0)
         };
         assert_eq!(of("ssl.truststore.location=x"), Ok(()));
         for given in ["max.pol.records=1", "interceptor.classes=x", "transactional.id=x"] {

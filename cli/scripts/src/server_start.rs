@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use commands::args::ServeArgs;
 
-use crate::{Failed, check_server_file, parse, refuse_unsupported};
+use crate::{Failed, check_server_file, parse, reject_unsupported};
 
 /// Runs a node, which only the binary can do.
 pub type Serve = fn(&ServeArgs) -> ExitCode;
@@ -27,7 +27,7 @@ struct Options {
 
 pub(super) fn run(args: &[OsString], serve: Serve) -> Result<ExitCode, Failed> {
     let is_daemon = args.iter().any(|arg| arg == "-daemon");
-    refuse_unsupported(&[("-daemon", is_daemon, "use the systemd service, or nohup and &")])?;
+    reject_unsupported(&[("-daemon", is_daemon, "use the systemd service, or nohup and &")])?;
     let Options { file, set } = parse(NAME, args)?;
     check_server_file(&file)?;
     let args =

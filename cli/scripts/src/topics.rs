@@ -344,7 +344,7 @@ mod tests {
         let server = ["--boot=h:1"];
         let with = |args: &[&str]| options(&[&server[..], args].concat());
         assert!(with(&["--create", "--topic", "t", "--partitions=3"]).is_ok());
-        let wrong = |args: &[&str]| with(args).expect_err("refused").0;
+        let wrong = |args: &[&str]| with(args).expect_err("rejected").0;
         assert!(wrong(&["--list", "--create"]).contains("exactly one action"));
         assert!(wrong(&["--create"]).contains("\"[topic]\""));
         assert!(wrong(&["--alter", "--topic", "t"]).contains("\"[partitions]\""));

@@ -76,7 +76,7 @@ const SILENT: &str = "it does not respond";
 
 #[cfg(test)]
 mod tests {
-    use client::conn::Refusal;
+    use client::conn::Rejection;
     use wire::error_code::ErrorCode;
 
     use super::*;
@@ -94,7 +94,7 @@ mod tests {
         assert!(is_retriable(&of(io::ErrorKind::UnexpectedEof), server));
         assert!(!is_retriable(&of(io::ErrorKind::ConnectionRefused), "no-port"));
         assert!(!is_retriable(&of(io::ErrorKind::InvalidData), server));
-        let login = Refusal::new(ErrorCode::SASL_AUTHENTICATION_FAILED.0, None);
+        let login = Rejection::new(ErrorCode::SASL_AUTHENTICATION_FAILED.0, None);
         assert!(!is_retriable(&Error::new(login), server));
     }
 }

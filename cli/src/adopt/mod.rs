@@ -76,7 +76,7 @@ fn lock(paths: &[PathBuf]) -> Result<Vec<FileLock>> {
     }
     let mut locks = Vec::new();
     for root in roots {
-        refuse_unfinished(&root)?;
+        reject_unfinished(&root)?;
         let file = root.join(".lock");
         if !file.exists() {
             continue;
@@ -93,7 +93,7 @@ fn lock(paths: &[PathBuf]) -> Result<Vec<FileLock>> {
 
 /// Rejects a directory whose commit journal may hold records that, after a crash, are missing from
 /// the partitions' files.
-fn refuse_unfinished(root: &Path) -> Result<()> {
+fn reject_unfinished(root: &Path) -> Result<()> {
     for entry in fs::read_dir(root).with_context(|| format!("can't read {}", root.display()))? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -127,7 +127,7 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
                 *internal.entry(topic).or_default() += 1;
                 continue;
             }
-            refuse_tiered(&topic, partition, &dir, roots.of(&dir)?)?;
+            reject_tiered(&topic, partition, &dir, roots.of(&dir)?)?;
             let report = verify_partition(&dir)?;
             if let Some(fault) = report.faults.first() {
                 bail!("{}: {fault}; `odradek log verify` shows all faults", dir.display());
@@ -224,7 +224,7 @@ fn newest_epoch(dir: &Path) -> Result<i32> {
 }
 
 /// Rejects a tiered topic: its older records are in remote storage, and would be missing here.
-fn refuse_tiered(topic: &str, partition: i32, dir: &Path, root: &Root) -> Result<()> {
+fn reject_tiered(topic: &str, partition: i32, dir: &Path, root: &Root) -> Result<()> {
     if root.tiered.contains(topic) {
         bail!(
             "{topic} has remote.storage.enable=true, and an import would lack its remote segments: \

@@ -18,13 +18,13 @@ use crate::support::broker::{self, Broker, binary, data_of, serve};
 use crate::support::client::{Record, assign, consumer, create_topic, produce, take};
 use crate::support::eventually;
 use crate::support::process::run;
-use crate::support::raw::{self, Bytes, answers_unread};
+use crate::support::raw::{self, Bytes, responses_unread};
 
 /// How long tests wait: longer than any timeout of the admin port.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// An HTTP response: status, headers and body.
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     head: String,
     pub(crate) body: String,
@@ -38,33 +38,33 @@ fn connect(address: SocketAddr) -> TcpStream {
 }
 
 /// Sends these bytes and reads until the server closes. `None` if it closed without a response.
-fn exchange(address: SocketAddr, request: &[u8]) -> Option<Answer> {
+fn exchange(address: SocketAddr, request: &[u8]) -> Option<Response> {
     exchange_on(connect(address), request)
 }
 
-fn exchange_on(mut stream: impl Read + Write, request: &[u8]) -> Option<Answer> {
+fn exchange_on(mut stream: impl Read + Write, request: &[u8]) -> Option<Response> {
     // The server may close the connection while we are still sending.
     let _ = stream.write_all(request).and_then(|()| stream.flush());
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The server may also reset the connection after its response.
-    let _ = stream.read_to_end(&mut answer);
-    let text = String::from_utf8(answer).expect("text");
+    let _ = stream.read_to_end(&mut response);
+    let text = String::from_utf8(response).expect("text");
     let (head, body) = text.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
-    Some(Answer { status, head: head.to_owned(), body: body.to_owned() })
+    Some(Response { status, head: head.to_owned(), body: body.to_owned() })
 }
 
-pub(crate) fn get(address: SocketAddr, path: &str) -> Answer {
+pub(crate) fn get(address: SocketAddr, path: &str) -> Response {
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
-    exchange(address, request.as_bytes()).expect("an answer")
+    exchange(address, request.as_bytes()).expect("a response")
 }
 
 /// Scrapes `/metrics` and returns the value of each series, keyed by name and labels.
 pub(crate) fn scrape(address: SocketAddr) -> BTreeMap<String, f64> {
-    let answer = get(address, "/metrics");
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    assert!(answer.head.to_lowercase().contains("content-type: text/plain; version=0.0.4"));
-    let series = answer.body.lines().filter(|line| !line.starts_with('#'));
+    let response = get(address, "/metrics");
+    assert_eq!(response.status, 200, "{}", response.body);
+    assert!(response.head.to_lowercase().contains("content-type: text/plain; version=0.0.4"));
+    let series = response.body.lines().filter(|line| !line.starts_with('#'));
     let series = series.map(|line| {
         let (series, value) = line.rsplit_once(' ').expect("series and value");
         (series.to_owned(), value.parse().expect("a number"))
@@ -102,11 +102,11 @@ fn metrics_tell_what_was_sent_and_read() {
     let bytes = of("odradek_topic_bytes_in_total");
     assert!((100_000.0..200_000.0).contains(&bytes), "{bytes}");
     assert_eq!(of("odradek_topic_log_bytes"), bytes);
-    let answered = scraped[r#"odradek_api_requests_total{api="Produce"}"#];
-    assert!(answered >= 2.0);
-    assert_eq!(scraped[r#"odradek_api_request_time_seconds_count{api="Produce"}"#], answered);
+    let responded = scraped[r#"odradek_api_requests_total{api="Produce"}"#];
+    assert!(responded >= 2.0);
+    assert_eq!(scraped[r#"odradek_api_request_time_seconds_count{api="Produce"}"#], responded);
     let infinite = r#"odradek_api_request_time_seconds_bucket{api="Produce",le="+Inf"}"#;
-    assert_eq!(scraped[infinite], answered);
+    assert_eq!(scraped[infinite], responded);
     assert_eq!(scraped["odradek_controller_active"], 1.0);
     assert_eq!(scraped["odradek_partition_under_min_isr"], 0.0);
 
@@ -127,8 +127,8 @@ fn metrics_tell_what_was_sent_and_read() {
 fn errors_are_counted_by_code() {
     let broker = Broker::own(&[]);
     // Metadata version 4, one topic by name, without creating it.
-    let asked = Bytes::new().i32(1).string("nowhere").i8(0).request(3, 4, false);
-    raw::meet(broker.socket_address(), &asked, raw::LIMIT);
+    let requested = Bytes::new().i32(1).string("nowhere").i8(0).request(3, 4, false);
+    raw::meet(broker.socket_address(), &requested, raw::LIMIT);
     let series =
         r#"odradek_answer_errors_total{api="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}"#;
     expect(broker.admin(), series, 1.0);
@@ -170,18 +170,18 @@ fn health_follows_the_node() {
     let mut broker = Broker::own(&["odradek.drain.timeout.ms=600000"]);
     let admin = broker.admin();
     for path in ["/healthz", "/readyz"] {
-        let answer = get(admin, path);
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        let response = get(admin, path);
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
     }
     assert!(get(admin, "/").body.contains("/metrics"));
     assert_eq!(get(admin, "/nothing").status, 404);
-    let stream = answers_unread(&broker, "kept");
+    let stream = responses_unread(&broker, "kept");
     broker.signal(libc::SIGTERM);
-    let answer = eventually("it is not ready any more", LIMIT, || {
-        let answer = get(admin, "/readyz");
-        (answer.status == 503).then_some(answer)
+    let response = eventually("it is not ready any more", LIMIT, || {
+        let response = get(admin, "/readyz");
+        (response.status == 503).then_some(response)
     });
-    assert!(answer.body.contains("it is stopping"), "{}", answer.body);
+    assert!(response.body.contains("it is stopping"), "{}", response.body);
     let alive = get(admin, "/healthz");
     assert_eq!(alive.status, 200, "{}", alive.body);
     drop(stream);
@@ -206,23 +206,23 @@ fn hostile_peers_cost_their_own_connections() {
     assert_eq!(get(admin, "/readyz").status, 200);
     let header = format!("X: {}\r\n", "y".repeat(1000)).repeat(10_000);
     let too_much = format!("GET /metrics HTTP/1.1\r\n{header}\r\n");
-    let refused = exchange(admin, too_much.as_bytes());
-    assert!(refused.is_none_or(|answer| (400..500).contains(&answer.status)));
+    let rejected = exchange(admin, too_much.as_bytes());
+    assert!(rejected.is_none_or(|response| (400..500).contains(&response.status)));
     let long_path = format!("GET /{} HTTP/1.1\r\n\r\n", "p".repeat(1 << 20));
-    let refused = exchange(admin, long_path.as_bytes());
-    assert!(refused.is_none_or(|answer| (400..500).contains(&answer.status)));
+    let rejected = exchange(admin, long_path.as_bytes());
+    assert!(rejected.is_none_or(|response| (400..500).contains(&response.status)));
     let body = "POST /metrics HTTP/1.1\r\nHost: test\r\nContent-Length: 999999999999\r\n\r\nx";
-    assert_eq!(exchange(admin, body.as_bytes()).map(|answer| answer.status), Some(405));
+    assert_eq!(exchange(admin, body.as_bytes()).map(|response| response.status), Some(405));
     let chunks =
         "GET /healthz HTTP/1.1\r\nHost: t\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\n";
-    let answered = exchange(admin, chunks.as_bytes());
-    assert!(answered.is_none_or(|answer| answer.status == 200 || answer.status == 400));
+    let responded = exchange(admin, chunks.as_bytes());
+    assert!(responded.is_none_or(|response| response.status == 200 || response.status == 400));
     for garbage in [&b"\0\xff\x80 \r\n\r\n"[..], b"\r\n\r\n\r\n", b"GET\r\n\r\n", b"\x16\x03\x01"] {
         let mut stream = connect(admin);
         let _ = stream.write_all(garbage);
         let _ = stream.shutdown(std::net::Shutdown::Write);
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
     }
     // Kafka clients are not affected.
     produce(broker.address(), &[], "safe", &[Record::of("x").to(0)]);
@@ -238,7 +238,7 @@ fn hostile_peers_cost_their_own_connections() {
 }
 
 #[test]
-fn an_address_that_is_taken_is_refused_only_where_it_was_asked_for() {
+fn an_address_that_is_taken_is_an_error_only_if_it_was_configured() {
     let home = broker::home();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("bound");
@@ -281,7 +281,7 @@ fn tls_and_a_token_keep_strangers_out() {
         |path: &str, header: &str| format!("GET {path} HTTP/1.1\r\nHost: test\r\n{header}\r\n");
     let get = |path: &str, header: &str| {
         let stream = ClientStream::open(connect(address), "localhost", client.tls.as_ref());
-        exchange_on(stream.expect("TLS"), request(path, header).as_bytes()).expect("an answer")
+        exchange_on(stream.expect("TLS"), request(path, header).as_bytes()).expect("a response")
     };
     let token = "Authorization: Bearer zebra7\r\n";
     assert!(get("/metrics", token).body.contains("odradek_net_connections"));

@@ -95,7 +95,7 @@ fn a_broker_does_not_start_with_a_certificate_that_no_client_takes() {
 }
 
 #[test]
-fn a_client_with_an_expired_certificate_is_refused_and_both_sides_say_why() {
+fn a_client_with_an_expired_certificate_is_rejected_and_both_sides_say_why() {
     if Need::Kcat.is_missing() {
         return;
     }

@@ -62,7 +62,7 @@ fn kafkas_tool_compares_the_replicas() {
 
 /// Apart from the numbers of nodes and replicas, Apache Kafka 4.3.1 gives the same lines.
 #[test]
-fn a_web_ui_gets_what_it_asks_for() {
+fn a_web_ui_gets_what_it_requests() {
     let Some(java) = Java::get() else { return };
     let cluster = Cluster::start(&[]);
     cluster.create_topic("seen", 3, &[]);

@@ -45,7 +45,7 @@ fn a_topic_is_made_changed_and_deleted() {
     run(&["alter", &topic, "--partitions", "5", "--config", "segment.bytes=2097152"])
         .expect_success();
     let watcher = consumer(broker.address(), &[]);
-    let metadata = watcher.fetch_metadata(Some(&topic), LIMIT).expect("an answer");
+    let metadata = watcher.fetch_metadata(Some(&topic), LIMIT).expect("a response");
     assert_eq!(metadata.topics()[0].partitions().len(), 5);
     let described = run(&["describe", &topic]).expect_success();
     for part in [&topic, "retention.ms=12345", "segment.bytes=2097152"] {
@@ -88,7 +88,7 @@ fn produce_takes_large_inputs_and_files() {
     let file = file.display().to_string();
     at(&broker, &["produce", &topic, "--file", &file, "--acks", "1"], "").expect_success();
     let watcher = consumer(broker.address(), &[]);
-    let end = |p| watcher.fetch_watermarks(&topic, p, LIMIT).expect("an answer").1;
+    let end = |p| watcher.fetch_watermarks(&topic, p, LIMIT).expect("a response").1;
     // Records acknowledged with `acks=1` may become visible only later, once they are durable.
     eventually("all is shown", LIMIT, || ((0..3).map(end).sum::<i64>() == 100_000).then_some(()));
     let read = at(&broker, &["consume", &topic, "--from-beginning", "--exit-at-end"], "");
@@ -223,8 +223,8 @@ fn configs_are_altered_and_described() {
     }
     alter(&["--delete", "retention.ms", "--subtract", "cleanup.policy=compact"]).expect_success();
     assert!(row(&describe(&[]), "retention.ms").is_none());
-    let refused = alter(&["--set", "nonsense=1"]).expect_failure();
-    assert!(refused.contains("INVALID_CONFIG") && refused.contains("nonsense"), "{refused}");
+    let rejected = alter(&["--set", "nonsense=1"]).expect_failure();
+    assert!(rejected.contains("INVALID_CONFIG") && rejected.contains("nonsense"), "{rejected}");
     assert!(
         run(&["describe", "--topic", &topic, "nonsense"]).expect_failure().contains("not a key")
     );

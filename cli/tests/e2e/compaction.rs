@@ -166,12 +166,12 @@ fn the_newest_record_of_every_key_stays() {
 fn a_record_without_a_key_is_named() {
     let broker = Broker::own(&[]);
     create_topic(broker.address(), "keyed", 1, &configs());
-    let refused = Err(KafkaError::MessageProduction(RDKafkaErrorCode::InvalidRecord));
+    let rejected = Err(KafkaError::MessageProduction(RDKafkaErrorCode::InvalidRecord));
     for codec in ["none", "zstd"] {
         let settings = [("compression.type", codec), ("linger.ms", "200")];
         let records = [keyed("a", Some(vec![1])), Record::of(vec![2]).to(0)];
         let ends = Producer::new(broker.address(), &settings).send_all("keyed", &records);
-        assert_eq!(ends[1], refused, "{codec}");
+        assert_eq!(ends[1], rejected, "{codec}");
     }
     produce(broker.address(), &[], "keyed", &[keyed("a", Some(vec![3]))]);
 }

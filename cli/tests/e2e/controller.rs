@@ -15,7 +15,7 @@ use crate::support::needs::is_slow_run;
 /// The leaders of a topic's partitions according to this broker; −1 means no leader.
 fn leaders(address: &str, topic: &str) -> Vec<i32> {
     let consumer = client::consumer(address, &[]);
-    let metadata = consumer.fetch_metadata(Some(topic), LIMIT).expect("an answer");
+    let metadata = consumer.fetch_metadata(Some(topic), LIMIT).expect("a response");
     metadata.topics()[0].partitions().iter().map(|partition| partition.leader()).collect()
 }
 
@@ -94,8 +94,8 @@ fn controllers_elect_another_when_the_active_one_is_killed() {
     let kafka = Kafka::join(java, home.path(), 9, &voters, CLUSTER, 1);
     for turn in 0..2 {
         let tool = "org.apache.kafka.tools.MetadataQuorumCommand";
-        let ask = ["--bootstrap-server", kafka.address(), "describe", "--status"];
-        let said = java.run(tool, &ask);
+        let send_request = ["--bootstrap-server", kafka.address(), "describe", "--status"];
+        let said = java.run(tool, &send_request);
         let leader = said.lines().find_map(|line| line.strip_prefix("LeaderId:"));
         let leader: usize = leader.expect(&said).trim().parse().expect("an id");
         controllers[leader - 1].kill();
@@ -105,7 +105,7 @@ fn controllers_elect_another_when_the_active_one_is_killed() {
         controllers[leader - 1].restart();
     }
     let metadata = client::consumer(kafka.address(), &[]).fetch_metadata(None, LIMIT);
-    let metadata = metadata.expect("an answer");
+    let metadata = metadata.expect("a response");
     let topics: Vec<&str> = metadata.topics().iter().map(|topic| topic.name()).collect();
     assert!(["after-0", "after-1"].iter().all(|name| topics.contains(name)), "{topics:?}");
 }

@@ -31,7 +31,7 @@ fn fill(address: &str) {
     create_topic(address, "emptied", 1, &[]);
     let admin = client::admin(address);
     let gone = client::block_on(admin.delete_topics(&["emptied"], &client::options()));
-    assert_eq!(gone.expect("an answer"), [Ok("emptied".to_owned())]);
+    assert_eq!(gone.expect("a response"), [Ok("emptied".to_owned())]);
 }
 
 fn value(codec: &str, number: usize) -> Vec<u8> {
@@ -186,7 +186,7 @@ fn kafkas_partitions_are_taken_in() {
     assert_filled(broker.address());
     let consumer = consumer(broker.address(), &[("isolation.level", "read_committed")]);
     let watermarks = consumer.fetch_watermarks("shortened", 0, LIMIT);
-    assert_eq!(watermarks.expect("an answer"), (7, 20));
+    assert_eq!(watermarks.expect("a response"), (7, 20));
     client::assign(&consumer, "transfers", 0, Offset::Beginning);
     assert_eq!(client::payloads(&client::take(&consumer, 1)), [b"done"]);
     client::assert_drained(&consumer);
@@ -236,7 +236,7 @@ fn delete_below(address: &str, topic: &str, offset: i64) {
     list.add_partition_offset(topic, 0, Offset::Offset(offset)).expect("an offset");
     let deleted = client::admin(address);
     let deleted = client::block_on(deleted.delete_records(&list, &client::options()));
-    assert_eq!(deleted.expect("an answer").elements()[0].error(), Ok(()));
+    assert_eq!(deleted.expect("a response").elements()[0].error(), Ok(()));
 }
 
 /// Writes one record in a transaction, and commits or aborts it.

@@ -169,9 +169,9 @@ fn members_share_and_a_signal_leaves_in_order() {
             shares.sort();
             (shares == ["t:0", "t:1"]).then_some(())
         });
-        let refused = setting.run(&["group", "reset", &group, "--all-topics", "--to-earliest"]);
-        let refused = refused.expect_failure();
-        assert!(refused.contains("only a group without members"), "{refused}");
+        let rejected = setting.run(&["group", "reset", &group, "--all-topics", "--to-earliest"]);
+        let rejected = rejected.expect_failure();
+        assert!(rejected.contains("only a group without members"), "{rejected}");
 
         assert_eq!(first.stop(libc::SIGINT), Some(130), "{protocol}");
         eventually("the other has all", LIMIT, || {
@@ -287,8 +287,8 @@ fn what_cannot_be_printed_is_read_again() {
     }
     let narrow = ["--value-deserializer", "org.apache.kafka.common.serialization.LongDeserializer"];
     let what = ["kafka-console-consumer", "--topic", topic, "--partition", "0", "--offset", "0"];
-    let refused = setting.run(&[&what[..], &narrow].concat()).expect_failure();
-    assert!(refused.contains("the 1 bytes of a message are not a Long"), "{refused}");
+    let rejected = setting.run(&[&what[..], &narrow].concat()).expect_failure();
+    assert!(rejected.contains("the 1 bytes of a message are not a Long"), "{rejected}");
     let how = ["--skip-message-on-error", "--max-messages", "10"];
     let skipped = setting.run(&[&what[..], &narrow, &how].concat()).expect_success();
     assert_eq!(skipped, "");
@@ -332,11 +332,11 @@ fn offsets_move_by_every_strategy() {
     std::fs::write(&file, &plan).expect("a writable home");
     assert_eq!(moved(&["--from-file", &file.display().to_string()]), "3 3");
 
-    let refused = reset(&["--topic", &format!("{topic}:7"), "--to-latest"]).expect_failure();
-    assert!(refused.contains("do not exist"), "{refused}");
+    let rejected = reset(&["--topic", &format!("{topic}:7"), "--to-latest"]).expect_failure();
+    assert!(rejected.contains("do not exist"), "{rejected}");
     let fresh = ["group", "reset", "nobody", "--topic", &topic, "--shift-by", "1"];
-    let refused = setting.run(&fresh).expect_failure();
-    assert!(refused.contains("no current committed offset"), "{refused}");
+    let rejected = setting.run(&fresh).expect_failure();
+    assert!(rejected.contains("no current committed offset"), "{rejected}");
     assert!(reset(&["--all-topics"]).expect_failure().contains("--to-earliest"));
     let all = ["group", "reset", "--all-groups", "--all-topics", "--to-latest", "--execute"];
     setting.run(&all).expect_success();

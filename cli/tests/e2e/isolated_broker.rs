@@ -71,10 +71,10 @@ fn assert_names_only_others(cluster: &Cluster, place: usize) {
     let parts =
         (0..).take(PARTITIONS).fold(topic, |all, index| all.i32(index).uvarint(1).uvarint(0));
     let request = parts.uvarint(0).uvarint(0).request(0, 10, true);
-    let answer = raw::meet(cluster.brokers[place].socket_address(), &request, raw::LIMIT);
-    let Met::Answered(answer) = answer else { panic!("{answer:?}") };
+    let response = raw::meet(cluster.brokers[place].socket_address(), &request, raw::LIMIT);
+    let Met::Responded(response) = response else { panic!("{response:?}") };
     let is_named = |broker: &Broker| {
-        String::from_utf8_lossy(&answer).contains(&broker.socket_address().ip().to_string())
+        String::from_utf8_lossy(&response).contains(&broker.socket_address().ip().to_string())
     };
     assert!(!is_named(&cluster.brokers[place]), "it names itself");
     // After earlier rounds, the isolated broker may have led every partition.

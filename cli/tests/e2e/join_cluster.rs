@@ -45,7 +45,7 @@ fn assert_serves(java: &Java, controller: &str, other: &str) {
 }
 
 /// What broker 2 prints when it cannot join the cluster of this controller.
-pub(crate) fn refusal(home: &TempDir, controller: &str, settings: &[&str]) -> String {
+pub(crate) fn rejection(home: &TempDir, controller: &str, settings: &[&str]) -> String {
     let mut command = broker::serve(&data_of(home), "127.0.0.1:0");
     let servers = format!("controller.quorum.bootstrap.servers={controller}");
     for setting in ["node.id=2", "process.roles=broker", &servers].iter().chain(settings) {
@@ -68,8 +68,8 @@ fn make_streams_group(kafka: &Kafka) {
     let joins = text(joins, "p").raw(&[0xff, 0, 0, 0, 0, 0]).request(88, 0, true);
     eventually("Kafka has a streams group", client::LIMIT, || {
         raw::meet(address, &find, raw::LIMIT);
-        let Met::Answered(answer) = raw::meet(address, &joins, raw::LIMIT) else { return None };
-        (answer[9..11] == [0, 0]).then_some(())
+        let Met::Responded(response) = raw::meet(address, &joins, raw::LIMIT) else { return None };
+        (response[9..11] == [0, 0]).then_some(())
     });
 }
 
@@ -143,10 +143,10 @@ fn our_broker_serves_under_our_controller() {
 }
 
 #[test]
-fn a_broker_of_another_cluster_is_refused() {
+fn a_broker_of_another_cluster_is_rejected() {
     let (_first, controller) = Broker::with_controller(&[]);
     let home = broker::home();
-    let finished = refusal(&home, &controller, &["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"]);
+    let finished = rejection(&home, &controller, &["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"]);
     assert!(finished.contains("but cluster.id says MkU3OEVBNTcwNTJENDM2Qg"), "{finished}");
     assert!(!data_of(&home).join("meta.properties").exists(), "nothing was formatted");
 }

@@ -220,12 +220,14 @@ fn fetched(address: &str, topic: &str, offset: i64) -> Vec<u8> {
     let address: SocketAddr = address.parse().expect("a bound address");
     let fetch = Bytes::new().i32(-1).i32(500).i32(1).i32(1 << 20).i8(0).i32(1).string(topic);
     let fetch = fetch.i32(1).i32(0).i64(offset).i32(1 << 20).request(1, 4, false);
-    let Met::Answered(answer) = raw::meet(address, &fetch, raw::LIMIT) else { panic!("silence") };
+    let Met::Responded(response) = raw::meet(address, &fetch, raw::LIMIT) else {
+        panic!("silence")
+    };
     // Skip correlation id, throttle time, topic, partition, error code and two offsets.
     let head = 4 + 4 + 4 + 2 + topic.len() + 4 + 4 + 2 + 8 + 8;
-    let aborted = i32::from_be_bytes(answer[head..head + 4].try_into().expect("4 bytes"));
+    let aborted = i32::from_be_bytes(response[head..head + 4].try_into().expect("4 bytes"));
     assert!(aborted <= 0, "{aborted} aborted transactions");
-    answer[head + 8..].to_vec()
+    response[head + 8..].to_vec()
 }
 
 /// Checks the group offsets that transactions committed, with the values that Kafka reports.
@@ -235,10 +237,10 @@ pub(crate) fn assert_offsets(address: &str) {
         ("decided", Offset::Offset(7)),
         ("open", Offset::Invalid),
     ] {
-        let mut asked = TopicPartitionList::new();
-        asked.add_partition("old", 0);
+        let mut requested = TopicPartitionList::new();
+        requested.add_partition("old", 0);
         let member = consumer(address, &[("group.id", group)]);
-        let told = member.committed_offsets(asked, client::timeout()).expect("an answer");
+        let told = member.committed_offsets(requested, client::timeout()).expect("a response");
         assert_eq!(told.elements()[0].offset(), expected, "{group}");
     }
 }
@@ -274,9 +276,9 @@ pub(crate) fn assert_here(java: &Java, broker: &Broker) {
     let joins = Bytes::new().uvarint(8).raw(b"sharers").uvarint(2).raw(b"m").i32(0).uvarint(0);
     let joins = joins.uvarint(0).i32(60_000).uvarint(2).uvarint(4).raw(b"old").uvarint(0);
     let joins = joins.uvarint(1).uvarint(0).request(68, 0, true);
-    let answer = raw::meet(broker.socket_address(), &joins, raw::LIMIT);
-    let Met::Answered(answer) = answer else { panic!("silence") };
-    assert_eq!(i16::from_be_bytes([answer[9], answer[10]]), 69, "GROUP_ID_NOT_FOUND");
+    let response = raw::meet(broker.socket_address(), &joins, raw::LIMIT);
+    let Met::Responded(response) = response else { panic!("silence") };
+    assert_eq!(i16::from_be_bytes([response[9], response[10]]), 69, "GROUP_ID_NOT_FOUND");
     // Append after records of format 1, and after transactions that Odradek completed.
     assert_eq!(produce(broker.address(), &[], "old", &[Record::of("v60").to(0)]), [(0, 60)]);
     produce(broker.address(), &[], "transfers", &[Record::of("from here").to(0)]);

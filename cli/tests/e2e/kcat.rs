@@ -77,8 +77,8 @@ fn a_member_that_is_killed_is_replaced() {
     first.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut first = first.spawn().expect("kcat");
     eventually("it is a member", Duration::from_secs(60), || {
-        let asker = client::consumer(address, &[]);
-        let groups = asker.fetch_group_list(Some(&group), Duration::from_secs(5)).ok()?;
+        let requester = client::consumer(address, &[]);
+        let groups = requester.fetch_group_list(Some(&group), Duration::from_secs(5)).ok()?;
         let found = groups.groups().first()?;
         (found.state() == "Stable" && found.members().len() == 1).then_some(())
     });

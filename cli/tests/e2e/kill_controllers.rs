@@ -89,10 +89,10 @@ fn kill_the_active_controller(cluster: &mut Cluster, voting: fn(&mut Cluster) ->
 fn create_topic(broker: SocketAddr, name: &str) {
     let topic = Bytes::new().i32(1).string(name).i32(1).i16(1).i32(0).i32(0);
     let request = topic.i32(30_000).i8(0).request(19, 2, false);
-    let Met::Answered(answer) = raw::meet(broker, &request, LIMIT) else {
-        panic!("no answer about {name}");
+    let Met::Responded(response) = raw::meet(broker, &request, LIMIT) else {
+        panic!("no response about {name}");
     };
     // Correlation id, throttle time, count and name come before the error code.
-    let (code, message) = answer[14 + name.len()..].split_at(2);
+    let (code, message) = response[14 + name.len()..].split_at(2);
     assert_eq!(code, [0, 0], "{name}: {}", String::from_utf8_lossy(message));
 }

@@ -146,16 +146,16 @@ fn a_client_that_logs_in_again_stays_connected() {
 }
 
 #[test]
-fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
+fn a_mechanism_that_is_not_offered_gets_the_list_of_those_that_are() {
     let broker = guarded(&[]);
     for mechanism in ["GSSAPI", "NO-SUCH"] {
         let handshake = Bytes::new().string(mechanism).request(17, 1, false);
-        let Met::Answered(answer) = raw::meet(broker.socket_address(), &handshake, raw::LIMIT)
+        let Met::Responded(response) = raw::meet(broker.socket_address(), &handshake, raw::LIMIT)
         else {
-            panic!("no answer to {mechanism}");
+            panic!("no response to {mechanism}");
         };
-        assert_eq!(answer[4..6], [0, 33], "UNSUPPORTED_SASL_MECHANISM");
-        assert!(String::from_utf8_lossy(&answer).contains("SCRAM-SHA-512"));
+        assert_eq!(response[4..6], [0, 33], "UNSUPPORTED_SASL_MECHANISM");
+        assert!(String::from_utf8_lossy(&response).contains("SCRAM-SHA-512"));
     }
     eventually("the log has a hint", raw::LIMIT, || {
         let hint = "Kerberos is the default of most clients; set sasl.mechanism in the client";

@@ -19,9 +19,9 @@ const NONE: i16 = 0;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn answer(broker: &Broker, request: &[u8]) -> Vec<u8> {
+fn response(broker: &Broker, request: &[u8]) -> Vec<u8> {
     match meet(broker.socket_address(), request, LIMIT) {
-        Met::Answered(body) => body,
+        Met::Responded(body) => body,
         met => panic!("{met:?}"),
     }
 }
@@ -30,19 +30,19 @@ fn answer(broker: &Broker, request: &[u8]) -> Vec<u8> {
 fn list_offset(broker: &Broker, partition: i32) -> i16 {
     let topic = Bytes::new().string(TOPIC).i32(1).i32(partition).i64(-1);
     let body = Bytes::new().i32(-1).i32(1).raw(&topic.0);
-    let answer = answer(broker, &body.request(2, 1, false));
+    let response = response(broker, &body.request(2, 1, false));
     // Skip the correlation id, topic count, topic name, partition count and partition index.
     let at = 4 + 4 + 2 + TOPIC.len() + 4 + 4;
-    i16::from_be_bytes(answer[at..at + 2].try_into().expect("2 bytes"))
+    i16::from_be_bytes(response[at..at + 2].try_into().expect("2 bytes"))
 }
 
 /// The error code of every log directory, from a DescribeLogDirs (version 1) without partitions.
 fn describe(broker: &Broker) -> Vec<(String, i16)> {
-    let answer = answer(broker, &Bytes::new().i32(0).request(35, 1, false));
+    let response = response(broker, &Bytes::new().i32(0).request(35, 1, false));
     let mut at = 4 + 4;
     let mut take = |bytes: usize| {
         at += bytes;
-        answer[at - bytes..at].to_vec()
+        response[at - bytes..at].to_vec()
     };
     let count = i32::from_be_bytes(take(4).try_into().expect("4 bytes"));
     let mut found = Vec::new();
@@ -50,7 +50,7 @@ fn describe(broker: &Broker) -> Vec<(String, i16)> {
         let code = i16::from_be_bytes(take(2).try_into().expect("2 bytes"));
         let length = i16::from_be_bytes(take(2).try_into().expect("2 bytes"));
         let path = take(usize::try_from(length).expect("a length"));
-        assert_eq!(take(4), [0; 4], "no topic was asked for");
+        assert_eq!(take(4), [0; 4], "no topic was requested");
         found.push((String::from_utf8(path).expect("a path"), code));
     }
     found

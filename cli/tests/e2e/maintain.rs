@@ -161,7 +161,7 @@ struct Clients {
 impl Clients {
     fn start(servers: String) -> Self {
         let is_done = Arc::new(AtomicBool::new(false));
-        let is_asked = Arc::clone(&is_done);
+        let is_requested = Arc::clone(&is_done);
         let thread = thread::spawn(move || {
             let mut load = Load::new(&servers, "orders", "16384");
             let settings = [("group.id", "shop"), ("auto.offset.reset", "earliest")];
@@ -179,7 +179,7 @@ impl Clients {
                 }
                 read.len()
             };
-            while !is_asked.load(Ordering::Relaxed) {
+            while !is_requested.load(Ordering::Relaxed) {
                 load.run_for(Duration::from_millis(1));
                 read_on();
                 thread::sleep(Duration::from_millis(200));

@@ -65,13 +65,13 @@ pub(crate) fn migrate(
     mut replace: impl FnMut(usize, &mut Load),
 ) {
     let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("bash");
-    let mut answers = script.stdin.take().expect("piped");
+    let mut responses = script.stdin.take().expect("piped");
     let mut places = Vec::new();
     for id in BufReader::new(script.stdout.take().expect("piped")).lines() {
         let place = id.expect("text").parse::<usize>().expect("a node's id") - 1;
         replace(place, load);
         places.push(place);
-        writeln!(answers).expect("the script waits");
+        writeln!(responses).expect("the script waits");
         longest_silence(load, 100);
     }
     assert!(script.wait().expect("a child of ours").success());
@@ -195,5 +195,5 @@ fn three_kafka_nodes_are_replaced_one_by_one_and_come_back() {
     load.finish();
     verify(&all, TOPIC, &load);
     let committed = member(&all).committed_offsets(position(Offset::Invalid), LIMIT);
-    assert_eq!(committed.expect("an answer").elements()[0].offset(), Offset::Offset(7));
+    assert_eq!(committed.expect("a response").elements()[0].offset(), Offset::Offset(7));
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rdkafka::admin::{NewTopic, TopicReplication};
 use tempfile::TempDir;
 
-use crate::join_cluster::refusal;
+use crate::join_cluster::rejection;
 use crate::quorum::Voters;
 use crate::replicas::{create, in_sync, join};
 use crate::support::broker::{Broker, data_of, free_port, home, serve};
@@ -28,7 +28,7 @@ fn copy(from: &Path, to: &Path) {
 fn two_brokers_never_serve_under_one_id() {
     let (first, controller) = Broker::with_controller(&[]);
     let mut second = join(&first, &controller, 2);
-    let told = refusal(&home(), &controller, &["initial.broker.registration.timeout.ms=5000"]);
+    let told = rejection(&home(), &controller, &["initial.broker.registration.timeout.ms=5000"]);
     assert!(told.contains("give this broker a node.id of its own"), "{told}");
     assert!(second.is_running());
 
@@ -36,7 +36,7 @@ fn two_brokers_never_serve_under_one_id() {
     second.kill();
     copy(&second.data(), &data_of(&cloned));
     second.restart();
-    let error = refusal(&cloned, &controller, &[]);
+    let error = rejection(&cloned, &controller, &[]);
     assert!(error.contains(&format!("node 2 already runs at {}", second.address())), "{error}");
     assert!(second.is_running());
 
@@ -87,7 +87,7 @@ fn a_broker_that_followers_cannot_reach_names_its_address() {
     let topic = NewTopic::new("led-by-2", 1, TopicReplication::Variable(&[&[2, 1]]));
     let at_first = client::options().broker_id(1);
     let made = client::block_on(client::admin(first.address()).create_topics([&topic], &at_first));
-    assert_eq!(made.expect("an answer"), [Ok("led-by-2".to_owned())]);
+    assert_eq!(made.expect("a response"), [Ok("led-by-2".to_owned())]);
     let remedy = format!("it can reach {nowhere}, or correct advertised.listeners here");
     eventually("the leader warns", LIMIT, || second.log().contains(&remedy).then_some(()));
 }
@@ -98,7 +98,8 @@ fn a_broker_that_the_authorizer_locks_out_names_the_remedy() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let (first, controller) = Broker::with_controller(&[authorizer]);
     let id = format!("cluster.id={}", first.cluster_id());
-    let told = refusal(&home(), &controller, &[&id, "initial.broker.registration.timeout.ms=2000"]);
+    let told =
+        rejection(&home(), &controller, &[&id, "initial.broker.registration.timeout.ms=2000"]);
     assert!(told.contains("super.users"), "{told}");
     let log = first.log();
     assert!(log.contains("super.users") && log.contains("ANONYMOUS"), "{log}");
@@ -110,9 +111,9 @@ fn clients_that_use_up_max_connections_do_not_keep_a_broker_out() {
     let versions = Bytes::new().request(18, 0, false);
     let mut only = raw::connect(first.socket_address());
     only.write_all(&versions).expect("an open connection");
-    assert!(matches!(raw::read_frame(&mut only, LIMIT), Met::Answered(_)));
+    assert!(matches!(raw::read_frame(&mut only, LIMIT), Met::Responded(_)));
     let more = raw::meet(first.socket_address(), &versions, Duration::from_millis(500));
-    assert!(!matches!(more, Met::Answered(_)), "a second client is served");
+    assert!(!matches!(more, Met::Responded(_)), "a second client is served");
     assert!(join(&first, &controller, 2).is_running());
 }
 

@@ -156,9 +156,9 @@ fn a_directory_of_the_first_release_becomes_the_first_of_three_nodes() {
     let read = client::consume(second, "old", 0, Offset::Beginning, 101);
     let expected: Vec<_> = (1..=101).map(|number| format!("{number}").into_bytes()).collect();
     assert_eq!(client::payloads(&read), expected);
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition("old", 0);
+    let mut requested = TopicPartitionList::new();
+    requested.add_partition("old", 0);
     let committed =
-        client::consumer(second, &[("group.id", "readers")]).committed_offsets(asked, LIMIT);
-    assert_eq!(committed.expect("an answer").elements()[0].offset(), Offset::Offset(40));
+        client::consumer(second, &[("group.id", "readers")]).committed_offsets(requested, LIMIT);
+    assert_eq!(committed.expect("a response").elements()[0].offset(), Offset::Offset(40));
 }

@@ -51,7 +51,7 @@ fn produce_loses_and_repeats_nothing_over_restarts() {
     let status = process::wait(&mut child, Duration::from_secs(180)).expect("it ends");
     assert!(status.success(), "{status}");
     let watcher = consumer(broker.address(), &[]);
-    let (_, end) = watcher.fetch_watermarks("kept", 0, LIMIT).expect("an answer");
+    let (_, end) = watcher.fetch_watermarks("kept", 0, LIMIT).expect("a response");
     assert_eq!(usize::try_from(end), Ok(sent.len()), "lines sent, once each");
     let messages = consume(broker.address(), "kept", 0, Offset::Beginning, sent.len());
     let read: Vec<&[u8]> = payloads(&messages);

@@ -22,9 +22,10 @@ const UNACKED_MAX: usize = 64 << 20;
 
 #[test]
 fn a_kill_under_load_is_over_at_once() {
-    let asked = std::env::var("ODRADEK_RESTART_MIB").ok();
-    let mib: usize = asked.as_ref().map_or(96, |text| text.parse().expect("a number"));
-    let drop_caches = || asked.is_some() && std::fs::write("/proc/sys/vm/drop_caches", "3").is_ok();
+    let requested = std::env::var("ODRADEK_RESTART_MIB").ok();
+    let mib: usize = requested.as_ref().map_or(96, |text| text.parse().expect("a number"));
+    let drop_caches =
+        || requested.is_some() && std::fs::write("/proc/sys/vm/drop_caches", "3").is_ok();
     let mut broker = Broker::own(&[]);
     create_topic(broker.address(), "heavy", PARTITIONS, &[]);
     let settings = [
@@ -66,7 +67,7 @@ fn a_kill_under_load_is_over_at_once() {
     println!("killed: serving again after {:?} (caches dropped: {dropped})", started.elapsed());
     let consumer = client::consumer(broker.address(), &[]);
     for (partition, end) in (0..).zip(ends) {
-        let (low, high) = consumer.fetch_watermarks("heavy", partition, LIMIT).expect("an answer");
+        let (low, high) = consumer.fetch_watermarks("heavy", partition, LIMIT).expect("a response");
         assert!(low == 0 && high > end, "partition {partition}: {low}..{high}, acknowledged {end}");
     }
     println!("every partition answered after {:?}", started.elapsed());

@@ -16,7 +16,7 @@ use crate::support::client::{Record, create_topic, produce};
 use crate::support::directory::{contents, differences};
 use crate::support::eventually;
 use crate::support::process::{self, run};
-use crate::support::raw::{self, Bytes, Met, answers_unread};
+use crate::support::raw::{self, Bytes, Met, responses_unread};
 
 /// A stopped broker's home that holds a topic with records.
 fn used_home() -> TempDir {
@@ -28,7 +28,7 @@ fn used_home() -> TempDir {
 
 /// Asserts that a start on `data` fails with these words in its error, and leaves every byte
 /// unchanged.
-fn assert_refused(data: &Path, arguments: &[&str], words: &[&str]) {
+fn assert_rejected(data: &Path, arguments: &[&str], words: &[&str]) {
     let before = contents(data);
     let mut command = serve(data, "127.0.0.1:0");
     command.args(arguments);
@@ -41,20 +41,20 @@ fn assert_refused(data: &Path, arguments: &[&str], words: &[&str]) {
 }
 
 #[test]
-fn the_first_answer_comes_quickly() {
+fn the_first_response_comes_quickly() {
     // Take the best of several starts, because other tests share the CPUs.
     let best = (0..5).map(|_| {
         let home = broker::home();
         let started = Instant::now();
         let broker = Broker::on(home, &[]);
         let metadata = Bytes::new().i32(-1).request(3, 1, false);
-        let answer = raw::meet(broker.socket_address(), &metadata, raw::LIMIT);
-        assert!(matches!(answer, Met::Answered(_)));
+        let response = raw::meet(broker.socket_address(), &metadata, raw::LIMIT);
+        assert!(matches!(response, Met::Responded(_)));
         started.elapsed()
     });
     let best = best.min().expect("five");
     // The goal is 100 ms on a dedicated machine. Here the time is only printed.
-    println!("start to first Metadata answer: {best:?}");
+    println!("start to first Metadata response: {best:?}");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn idling_costs_next_to_nothing() {
             let mut stream = raw::connect(broker.socket_address());
             let versions = Bytes::new().request(18, 0, false);
             std::io::Write::write_all(&mut stream, &versions).expect("an open connection");
-            assert!(matches!(raw::read_frame(&mut stream, raw::LIMIT), Met::Answered(_)));
+            assert!(matches!(raw::read_frame(&mut stream, raw::LIMIT), Met::Responded(_)));
             stream
         })
         .collect();
@@ -119,7 +119,7 @@ fn a_signal_stops_cleanly_also_when_it_comes_twice_at_once() {
 }
 
 #[test]
-fn a_broker_that_waits_for_its_cluster_stops_when_asked() {
+fn a_broker_that_waits_for_its_cluster_stops_on_request() {
     let nobody = broker::free_port();
     let voters = format!("controller.quorum.voters=1@127.0.0.1:{nobody}");
     for settings in [&[][..], &["cluster.id=AAAAAAAAAAAAAAAAAAAAAg"]] {
@@ -180,7 +180,7 @@ fn a_log_that_cannot_be_written_ends_nobody() {
 #[test]
 fn a_second_signal_stops_at_once() {
     let mut broker = Broker::own(&["odradek.drain.timeout.ms=600000"]);
-    let _unread = answers_unread(&broker, "kept");
+    let _unread = responses_unread(&broker, "kept");
     broker.signal(libc::SIGTERM);
     eventually("the stop has begun", Duration::from_secs(20), || {
         broker.log().contains("a second signal stops at once").then_some(())
@@ -204,7 +204,7 @@ fn a_restart_keeps_topics_and_records() {
 }
 
 #[test]
-fn a_locked_directory_is_refused() {
+fn a_locked_directory_is_rejected() {
     let broker = Broker::own(&[]);
     create_topic(broker.address(), "kept", 1, &[]);
     // Do not compare the directory's files here: the running broker keeps writing to them.
@@ -216,7 +216,7 @@ fn a_locked_directory_is_refused() {
 }
 
 #[test]
-fn a_busy_port_is_refused() {
+fn a_busy_port_is_rejected() {
     let home = used_home();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("a bound socket").to_string();
@@ -232,7 +232,7 @@ fn a_busy_port_is_refused() {
 }
 
 #[test]
-fn wrong_settings_are_refused_by_name() {
+fn wrong_settings_are_rejected_by_name() {
     let home = used_home();
     let data = data_of(&home);
     for (setting, words) in [
@@ -242,30 +242,30 @@ fn wrong_settings_are_refused_by_name() {
         ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", &["advertised.listeners", "0.0.0.0"]),
         ("cores.numa.node=1000", &["cores.numa.node", "1000", "NUMA nodes"]),
     ] {
-        assert_refused(&data, &["--set", setting], words);
+        assert_rejected(&data, &["--set", setting], words);
     }
     let file = home.path().join("config.toml");
     fs::write(&file, "[no]\nsuch.key = 1\n").expect("a writable home");
-    assert_refused(&data, &["--config", &file.display().to_string()], &["no.such.key"]);
+    assert_rejected(&data, &["--config", &file.display().to_string()], &["no.such.key"]);
     fs::write(&file, "not toml at all [").expect("a writable home");
-    assert_refused(&data, &["--config", &file.display().to_string()], &["config.toml"]);
-    assert_refused(&data, &["--config", "/nowhere/config.toml"], &["/nowhere/config.toml"]);
+    assert_rejected(&data, &["--config", &file.display().to_string()], &["config.toml"]);
+    assert_rejected(&data, &["--config", "/nowhere/config.toml"], &["/nowhere/config.toml"]);
     // After all those failures, a correct start still works.
     let broker = Broker::on(home, &[]);
     produce(broker.address(), &[], "kept", &[Record::of("z").to(0)]);
 }
 
 #[test]
-fn another_nodes_directory_is_refused() {
+fn another_nodes_directory_is_rejected() {
     let home = used_home();
     let data = data_of(&home);
-    assert_refused(&data, &["--set", "node.id=77"], &["node.id", "77", "meta.properties"]);
+    assert_rejected(&data, &["--set", "node.id=77"], &["node.id", "77", "meta.properties"]);
     let cluster = "cluster.id=MkU3OEVBNTcwNTJENDM2Qk";
-    assert_refused(&data, &["--set", cluster], &["cluster.id", "MkU3OEVBNTcwNTJENDM2Qk"]);
+    assert_rejected(&data, &["--set", cluster], &["cluster.id", "MkU3OEVBNTcwNTJENDM2Qk"]);
 }
 
 #[test]
-fn damaged_or_newer_meta_properties_are_refused() {
+fn damaged_or_newer_meta_properties_are_rejected() {
     let home = used_home();
     let data = data_of(&home);
     let file = data.join("meta.properties");
@@ -280,19 +280,19 @@ fn damaged_or_newer_meta_properties_are_refused() {
         newer.as_str(),
     ] {
         fs::write(&file, damaged).expect("a writable home");
-        assert_refused(&data, &[], &["meta.properties"]);
+        assert_rejected(&data, &[], &["meta.properties"]);
     }
     fs::write(&file, good).expect("a writable home");
     drop(Broker::on(home, &[]));
 }
 
 #[test]
-fn a_foreign_directory_is_refused() {
+fn a_foreign_directory_is_rejected() {
     let home = broker::home();
     let data = data_of(&home);
     fs::create_dir_all(data.join("photos")).expect("a writable home");
     fs::write(data.join("photos/cat.jpg"), b"not a log").expect("a writable home");
-    assert_refused(&data, &[], &["photos"]);
+    assert_rejected(&data, &[], &["photos"]);
 }
 
 #[test]

@@ -28,12 +28,17 @@ fn a_delegation_token_stands_for_its_owner() {
     let Some(java) = Java::get() else { return };
     let broker = guarded(&["delegation.token.secret.key=shared by all nodes"]);
     let address = broker.address().to_owned();
-    let ask = |arguments: &[&str]| {
+    let send_request = |arguments: &[&str]| {
         let arguments = [&["--bootstrap-server", &address], arguments].concat();
         as_admin(java, &broker, TOKENS, "--command-config", &arguments)
     };
-    let made =
-        ask(&["--create", "--max-life-time-period", "-1", "--renewer-principal", "User:bob"]);
+    let made = send_request(&[
+        "--create",
+        "--max-life-time-period",
+        "-1",
+        "--renewer-principal",
+        "User:bob",
+    ]);
     let row = |told: &str| {
         let rows = told.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let found = rows.into_iter().find(|row| row.get(2) == Some(&"User:admin"));
@@ -41,7 +46,7 @@ fn a_delegation_token_stands_for_its_owner() {
     };
     let (id, hmac) = row(&made).expect(&made);
     let describe = ["--describe", "--owner-principal", "User:admin"];
-    assert_eq!(row(&ask(&describe)), Some((id.clone(), hmac.clone())));
+    assert_eq!(row(&send_request(&describe)), Some((id.clone(), hmac.clone())));
 
     let home = broker::home();
     let file = home.path().join("token.properties");
@@ -67,11 +72,11 @@ fn a_delegation_token_stands_for_its_owner() {
     let more = format!("{}{}", more.out, more.err);
     assert!(row(&more).is_none() && more.contains("not allowed"), "no token makes others: {more}");
 
-    let renewed = ask(&["--renew", "--renew-time-period", "-1", "--hmac", &hmac]);
+    let renewed = send_request(&["--renew", "--renew-time-period", "-1", "--hmac", &hmac]);
     assert!(renewed.contains("Completed renew"), "{renewed}");
-    ask(&["--expire", "--expiry-time-period", "-1", "--hmac", &hmac]);
+    send_request(&["--expire", "--expiry-time-period", "-1", "--hmac", &hmac]);
     list(&bearer).expect_failure();
-    assert_eq!(row(&ask(&describe)), None);
+    assert_eq!(row(&send_request(&describe)), None);
 }
 
 /// An OAuth issuer that signs test tokens.
@@ -195,7 +200,7 @@ fn who_has_a_signed_token_gets_in() {
     request(Bytes::new().string("OAUTHBEARER").request(17, 1, false));
     request(Bytes::new().i32(len).raw(&bearer).request(36, 1, false));
     let mut is_served =
-        || matches!(request(Bytes::new().i32(0).request(3, 1, false)), Met::Answered(_));
+        || matches!(request(Bytes::new().i32(0).request(3, 1, false)), Met::Responded(_));
     assert!(is_served());
     eventually("the token ends", raw::LIMIT, || (!is_served()).then_some(()));
     let ended = "did not log in again before its login ended";

@@ -33,8 +33,8 @@ fn lines_that_consume_prints_go_back_in() {
     assert_eq!(read(&["--format", "%k\\t%v\\n"]), "anna\tparis\nben\t\n");
     let tombstone = read(&["--json"]).lines().nth(1).map(str::to_owned).expect("two records");
     assert!(tombstone.contains("\"value\":null"), "{tombstone}");
-    let refused = run(&broker, &["produce", "users", "-K", "\\q"], "a\n").expect_failure();
-    assert!(refused.contains("\\q is not one of \\n \\t"), "{refused}");
+    let rejected = run(&broker, &["produce", "users", "-K", "\\q"], "a\n").expect_failure();
+    assert!(rejected.contains("\\q is not one of \\n \\t"), "{rejected}");
 }
 
 #[test]
@@ -45,10 +45,11 @@ fn servers_may_be_named_with_their_listener() {
         run(&broker, &[command, &["--bootstrap-server", &server]].concat(), "").expect_success();
     }
     let list = ["topic", "list", "--bootstrap-server"];
-    let refused = run(&broker, &[&list[..], &["kafka.invalid:9092"]].concat(), "").expect_failure();
-    assert!(refused.contains("the host name kafka.invalid cannot be resolved"), "{refused}");
-    let refused = run(&broker, &[&list[..], &["localhost"]].concat(), "").expect_failure();
-    assert!(refused.contains("localhost: the port is missing; write HOST:PORT"), "{refused}");
+    let rejected =
+        run(&broker, &[&list[..], &["kafka.invalid:9092"]].concat(), "").expect_failure();
+    assert!(rejected.contains("the host name kafka.invalid cannot be resolved"), "{rejected}");
+    let rejected = run(&broker, &[&list[..], &["localhost"]].concat(), "").expect_failure();
+    assert!(rejected.contains("localhost: the port is missing; write HOST:PORT"), "{rejected}");
 }
 
 #[test]
@@ -69,16 +70,16 @@ fn plans_and_times_are_not_guessed() {
         from_file("topic,partition,offset\norders,0,\"15\"\norders,1,20\n").expect_success();
     let offsets = moved.lines().skip(1).filter_map(|row| row.split_whitespace().last());
     assert_eq!(offsets.collect::<Vec<_>>(), ["15", "20"], "{moved}");
-    let refused = from_file("billing,orders,0,15\n").expect_failure();
-    assert!(refused.contains("no rows for the group readers, but for billing"), "{refused}");
+    let rejected = from_file("billing,orders,0,15\n").expect_failure();
+    assert!(rejected.contains("no rows for the group readers, but for billing"), "{rejected}");
 
     let at = ["--topic", "orders"];
     for (how, why) in [
         (["--to-datetime", "2026-11-31T00:00:00"], "month 11 of 2026 has 30 days"),
         (["--to-timestamp", "1796860800"], "as 1796860800000"),
     ] {
-        let refused = reset(&[&at, &how[..]].concat()).expect_failure();
-        assert!(refused.contains(why), "{refused}");
+        let rejected = reset(&[&at, &how[..]].concat()).expect_failure();
+        assert!(rejected.contains(why), "{rejected}");
     }
 }
 

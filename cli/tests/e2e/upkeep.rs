@@ -19,7 +19,7 @@ use crate::support::{eventually, unique};
 
 fn start_of(broker: &Broker, topic: &str) -> i64 {
     let watcher = consumer(broker.address(), &[]);
-    watcher.fetch_watermarks(topic, 0, LIMIT).expect("an answer").0
+    watcher.fetch_watermarks(topic, 0, LIMIT).expect("a response").0
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_changed_limit_is_kept_at_once() {
     let request =
         AlterConfig::new(ResourceSpecifier::Topic(&topic)).set("max.message.bytes", "5000");
     let admin = client::admin(broker.address());
-    client::block_on(admin.alter_configs([&request], &client::options())).expect("an answer");
+    client::block_on(admin.alter_configs([&request], &client::options())).expect("a response");
     let too_large = KafkaError::MessageProduction(RDKafkaErrorCode::MessageSizeTooLarge);
     eventually("the limit holds", LIMIT, || {
         let end = Producer::new(broker.address(), &[]).send_all(&topic, &records).remove(0);

@@ -446,7 +446,7 @@ fn print_the_same(is_meant: impl Fn(&str) -> bool) {
 }
 
 #[test]
-fn options_without_a_meaning_are_refused() {
+fn options_without_a_meaning_are_rejected() {
     let (broker, ours) = (Broker::own(&[]), Scripts::ours());
     create_topic(broker.address(), "t", 1, &[]);
     for (script, arguments) in [
@@ -494,6 +494,6 @@ fn the_console_clients_meet() {
     let dump = ["--files", &log.display().to_string(), "--print-data-log"];
     let dumped = ours.run("kafka-dump-log.sh", &dump, "").expect_success();
     assert!(dumped.contains("key: a payload: 1") && dumped.contains("isvalid: true"), "{dumped}");
-    let asked = Command::new(binary()).args(["kafka-topics", "--list"]).args(server).output();
-    assert!(String::from_utf8_lossy(&asked.expect("ours").stdout).contains("made-on-demand"));
+    let requested = Command::new(binary()).args(["kafka-topics", "--list"]).args(server).output();
+    assert!(String::from_utf8_lossy(&requested.expect("ours").stdout).contains("made-on-demand"));
 }

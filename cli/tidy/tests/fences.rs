@@ -163,8 +163,8 @@ mod tests {
         assert_eq!(count(super::error_codes, "engine/src/error.rs", text), 1);
         assert_eq!(count(super::error_codes, "net/core/src/conn.rs", text), 1);
         assert_eq!(count(super::error_codes, "net/broker/src/broker/home.rs", text), 1);
-        let asks = "use wire::error_code::ErrorCode; use crate::peer::Answer;";
-        assert_eq!(count(super::error_codes, "net/broker/src/broker/home.rs", asks), 0);
+        let requests = "use wire::error_code::ErrorCode; use crate::peer::Answer;";
+        assert_eq!(count(super::error_codes, "net/broker/src/broker/home.rs", requests), 0);
         let grouped = "use wire::{cursor::Cursor, error_code::ErrorCode};";
         assert_eq!(count(super::error_codes, "replication/src/a.rs", grouped), 1);
         let zstds_own = "use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode as ErrorCode;";

@@ -8,11 +8,11 @@ use super::source::{Source, Tree};
 pub(super) fn unread(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for table in tree.rust.iter().filter(|source| is_table(source)) {
-        for row in rows(table).filter(|row| !row.refused && !is_read(tree, &row.accessor)) {
+        for row in rows(table).filter(|row| !row.rejected && !is_read(tree, &row.accessor)) {
             findings.push(Finding {
                 path: table.path.clone(),
                 line: row.line,
-                what: format!("nothing reads {}; read it, or refuse it by name", row.key),
+                what: format!("nothing reads {}; read it, or reject it by name", row.key),
             });
         }
     }
@@ -24,7 +24,7 @@ struct Row {
     accessor: String,
     line: usize,
     /// Whether any value but the default is rejected, or reported as having no effect.
-    refused: bool,
+    rejected: bool,
 }
 
 fn is_table(source: &Source) -> bool {
@@ -46,7 +46,7 @@ fn rows(table: &Source) -> impl Iterator<Item = Row> + '_ {
             key: key.to_owned(),
             accessor: accessor.clone(),
             line: tokens[at].line,
-            refused: row.any(|text| text == "default_only" || text == "inert"),
+            rejected: row.any(|text| text == "default_only" || text == "inert"),
         })
     })
 }
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn a_key_that_nothing_reads_is_found() {
         let table = "keys! { \"Node\" { \"a.b\" a_b: Int = 1, fixed, \"Says.\"; } }";
-        let refused =
+        let rejected =
             "keys! { \"Node\" { \"a.b\" a_b: Int = 1, fixed, default_only(\"no\"), \"Says.\"; } }";
         let count = |table: &str, reader: &str| {
             let files = [("config/src/keys/broker.rs", table), ("net/src/a.rs", reader)];
@@ -71,6 +71,6 @@ mod tests {
         assert_eq!(count(table, "fn f(a_b: u8) { g(a_b) }"), 1);
         assert_eq!(count(table, "fn f(c: &Config) { g(c.a_b) }"), 0);
         assert_eq!(count(table, "#[cfg(test)] mod tests { fn f(c: &C) { g(c.a_b) } }"), 1);
-        assert_eq!(count(refused, ""), 0);
+        assert_eq!(count(rejected, ""), 0);
     }
 }

@@ -12,7 +12,7 @@ pub(super) fn unfinished(tree: &Tree) -> Vec<Finding> {
                 findings.push(Finding {
                     path: source.path.clone(),
                     line: source.tokens[at].line,
-                    what: format!("{name}! is not an answer"),
+                    what: format!("{name}! marks unfinished work"),
                 });
             }
         }

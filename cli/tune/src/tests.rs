@@ -187,8 +187,8 @@ fn what_hurts_has_a_remedy() {
 #[test]
 fn the_command_gives_its_advice_where_the_disk_cannot_be_measured_too() {
     let home = tempfile::tempdir().expect("a folder");
-    let refused = Path::new("/proc/odradek");
-    for (name, data) in [("measured", &*home.path().join("data")), ("refused", refused)] {
+    let rejected = Path::new("/proc/odradek");
+    for (name, data) in [("measured", &*home.path().join("data")), ("refused", rejected)] {
         let file = home.path().join(name);
         let words = [
             "odradek",

@@ -96,7 +96,7 @@ fn stored_rules_have_kafkas_precedence() {
 }
 
 #[test]
-fn a_principal_that_clients_do_not_ask_for_is_warned_of() {
+fn a_principal_that_clients_do_not_request_is_warned_of() {
     let warnings =
         |set: &str| load("", &[&line(OPTIONS), set]).expect("valid").warnings().collect::<String>();
     assert_eq!(warnings("advertised.listeners=SASL_PLAINTEXT://H:1"), "");

@@ -14,7 +14,7 @@ pub(crate) enum Effect {
     /// Accepted and logged, because it tunes something that this broker does not have.
     None,
     /// Rejected unless the value is Kafka's default, because it requests a missing feature.
-    Refused,
+    Rejected,
 }
 
 /// A set of unsupported keys that are handled alike and for the same reason.
@@ -139,8 +139,8 @@ const fn idle(why: &'static str, names: &'static [&'static str]) -> Rule {
     Rule { effect: Effect::None, why, names }
 }
 
-const fn refused(why: &'static str, names: &'static [&'static str]) -> Rule {
-    Rule { effect: Effect::Refused, why, names }
+const fn rejected(why: &'static str, names: &'static [&'static str]) -> Rule {
+    Rule { effect: Effect::Rejected, why, names }
 }
 
 pub(crate) const NO_ZOOKEEPER: &str = "there is no ZooKeeper; only process.roles and the keys \
@@ -221,7 +221,7 @@ pub(crate) const RULES: &[Rule] = &[
         &["transaction.abort.timed.out.transaction.cleanup.interval.ms"],
     ),
     idle("a request waits until the previous transaction has ended", &["add.partitions.to.txn."]),
-    refused("two-phase commit is not built yet", &["transaction.two.phase.commit.enable"]),
+    rejected("two-phase commit is not built yet", &["transaction.two.phase.commit.enable"]),
     idle(
         "tiered storage is built in, and is tuned by the keys under odradek.tier.",
         &[
@@ -279,12 +279,12 @@ pub(crate) const RULES: &[Rule] = &[
         "a key for Kafka's own tests",
         &["internal.", "log.initial.task.delay.ms", "server.max.startup.time.ms", "unstable."],
     ),
-    refused(
+    rejected(
         "Kafka has no ZooKeeper since 4.0; a node keeps the metadata itself: migrate a ZooKeeper cluster to KRaft with Kafka 3.9 first, and leave the key out",
         &["zookeeper.connect", "zookeeper.metadata.migration.enable"],
     ),
-    refused("there are no security providers to load", &["security.providers"]),
-    refused("Java classes cannot be loaded", &["ssl.engine.factory.class"]),
+    rejected("there are no security providers to load", &["security.providers"]),
+    rejected("Java classes cannot be loaded", &["ssl.engine.factory.class"]),
     idle(
         "TLS is built in and does not use Java's providers; configure it with \
          ssl.enabled.protocols and ssl.cipher.suites",
@@ -332,7 +332,7 @@ pub(crate) const RULES: &[Rule] = &[
         "providers resolve only the node's own settings at startup, so they need no limits",
         &["config.providers."],
     ),
-    refused(
+    rejected(
         "the only per-listener keys that can be updated dynamically are the paths of key stores \
          and trust stores",
         &["listener.name."],
@@ -341,7 +341,7 @@ pub(crate) const RULES: &[Rule] = &[
         "the window of throttles for replication is not configurable",
         &["replication.quota.", "alter.log.dirs.replication.quota."],
     ),
-    refused(
+    rejected(
         "Java classes cannot be loaded",
         &[
             "alter.config.policy.class.name",

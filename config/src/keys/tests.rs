@@ -121,7 +121,7 @@ fn kafka(table: &'static str) -> impl Iterator<Item = (&'static str, &'static st
 }
 
 #[test]
-fn every_key_of_kafkas_is_a_row_or_a_refusal() {
+fn every_key_of_kafkas_is_a_row_or_a_rejection() {
     for (name, ..) in kafka(KAFKA_BROKER) {
         assert!(
             broker_key(name).is_some() != foreign::why(name).is_some(),
@@ -167,7 +167,7 @@ fn rows_agree_with_kafka() {
 }
 
 #[test]
-fn what_a_refused_key_says_by_default_is_known() {
+fn what_a_rejected_key_says_by_default_is_known() {
     assert!(foreign::is_default("security.providers", " "));
     assert!(!foreign::is_default("security.providers", "a.B"));
     assert!(foreign::is_default("transaction.two.phase.commit.enable", "False"));

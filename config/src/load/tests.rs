@@ -2,8 +2,8 @@ use std::path::PathBuf;
 
 use super::*;
 
-fn refused(builder: ConfigBuilder) -> String {
-    builder.build().expect_err("refused").to_string()
+fn rejected(builder: ConfigBuilder) -> String {
+    builder.build().expect_err("rejected").to_string()
 }
 
 #[test]
@@ -49,12 +49,12 @@ fn errors_say_where_what_and_what_is_allowed() {
         "--set: compression.type = brotli: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer",
         "--set: zzzzzz: no such key; cli/manual/reference/config.md and `odradek config reference` list all",
     ];
-    assert_eq!(refused(builder), expected.join("\n"));
+    assert_eq!(rejected(builder), expected.join("\n"));
 }
 
 #[test]
 fn a_missing_file_is_an_error() {
-    let error = refused(Config::builder().file(Path::new("/nonexistent/o.toml")));
+    let error = rejected(Config::builder().file(Path::new("/nonexistent/o.toml")));
     assert!(error.starts_with("--config: cannot read /nonexistent/o.toml: "), "{error}");
 }
 
@@ -76,7 +76,7 @@ fn cores_and_cpus() {
     assert_eq!(cores(&[]), Ok((7, vec![])));
     assert_eq!(cores(&["cores.cpus=1-3,0"]), Ok((4, vec![1, 2, 3, 0])));
     assert_eq!(cores(&["cores.cpus=1-3,0", "cores.count=2"]), Ok((2, vec![1, 2, 3, 0])));
-    let error = cores(&["cores.cpus=1", "cores.count=2"]).expect_err("refused").to_string();
+    let error = cores(&["cores.cpus=1", "cores.count=2"]).expect_err("rejected").to_string();
     assert_eq!(
         error,
         "--set: cores.count = 2: cores.cpus names only 1 CPUs; leave one of the keys out"
@@ -165,7 +165,7 @@ fn other_keys_of_share_and_streams_groups_do_not_stop_the_start() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_by_name() {
+fn what_is_not_built_is_rejected_by_name() {
     for (line, said) in [
         ("principal.builder.class=a.B", "Java classes cannot be loaded"),
         ("sasl.oauthbearer.jwt.validator.class=a.B", "Java classes cannot be loaded"),
@@ -213,7 +213,7 @@ fn the_environment_is_between_file_and_options() {
     let config = load(&[partitions, ("KAFKA_HEAP_OPTS", "-Xmx1g")], &[]).expect("valid");
     assert_eq!(config.num_partitions, 3);
     assert_eq!(load(&[partitions], &["num.partitions=4"]).expect("valid").num_partitions, 4);
-    let error = load(&[("KAFKA_NUM_PARTITIONS", "x")], &[]).expect_err("refused").to_string();
+    let error = load(&[("KAFKA_NUM_PARTITIONS", "x")], &[]).expect_err("rejected").to_string();
     assert!(error.starts_with("KAFKA_NUM_PARTITIONS: num.partitions = x: Not a number"), "{error}");
 
     let advertised = ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://shop:9092");

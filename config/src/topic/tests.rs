@@ -78,7 +78,7 @@ fn a_compacted_topic_is_known_as_one() {
 
 /// Each message is Kafka 4.3.1's, except for the parts in parentheses.
 #[test]
-fn refusals_are_in_kafkas_words() {
+fn rejections_are_in_kafkas_words() {
     let messages = [
         ("retention.ms", "-2", "Value must be at least -1"),
         ("retention.ms", "x", "Not a number of type LONG"),
@@ -108,24 +108,24 @@ fn refusals_are_in_kafkas_words() {
             validate_topic_overrides(&Config::default(), &set(&[(key, value)])).expect_err(key);
         assert_eq!(error.to_string(), expected);
     }
-    let refusal = |key, value| {
+    let rejection = |key, value| {
         validate_topic_overrides(&Config::default(), &set(&[(key, value)]))
-            .expect_err("refused")
+            .expect_err("rejected")
             .to_string()
     };
     assert_eq!(
-        refusal("cleanup.policy", "compact,foo"),
+        rejection("cleanup.policy", "compact,foo"),
         "Invalid value foo for configuration cleanup.policy: String must be one of: compact, delete"
     );
     assert_eq!(
-        refusal("leader.replication.throttled.replicas", "foo, 0:1"),
+        rejection("leader.replication.throttled.replicas", "foo, 0:1"),
         "Invalid value [foo, 0:1] for configuration leader.replication.throttled.replicas: \
          leader.replication.throttled.replicas must be the literal '*' or a list of replicas in \
          the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],..."
     );
-    assert_eq!(refusal("foo.bar", "1"), "Unknown topic config name: foo.bar");
+    assert_eq!(rejection("foo.bar", "1"), "Unknown topic config name: foo.bar");
     assert_eq!(
-        refusal("log.message.downconversion.enable", "false"),
+        rejection("log.message.downconversion.enable", "false"),
         "Unknown topic config name: log.message.downconversion.enable (removed in Kafka 4.0)"
     );
 }
@@ -157,7 +157,7 @@ fn what_kafka_takes_is_taken() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_by_name() {
+fn what_is_not_built_is_rejected_by_name() {
     let key = "message.timestamp.difference.max.ms";
     let error = validate_topic_overrides(&Config::default(), &set(&[(key, "5")])).expect_err(key);
     assert!(matches!(error, ConfigError::NotBuilt { .. }), "{error}");
@@ -188,7 +188,7 @@ fn a_tiered_topic_stays_one() {
 }
 
 #[test]
-fn contradictions_are_refused() {
+fn contradictions_are_rejected() {
     let overrides = set(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "9")]);
     assert_eq!(
         validate_topic_overrides(&Config::default(), &overrides).map_err(|error| error.to_string()),
@@ -202,8 +202,8 @@ fn a_topics_least_lag_is_compared_with_the_brokers_greatest() {
     let broker = Config::builder().set("log.cleaner.max.compaction.lag.ms=9");
     let broker = broker.build().expect("valid");
     let overrides = set(&[("min.compaction.lag.ms", "10")]);
-    let refused = validate_topic_overrides(&broker, &overrides);
-    assert!(matches!(refused, Err(ConfigError::Conflict(_))), "{refused:?}");
+    let rejected = validate_topic_overrides(&broker, &overrides);
+    assert!(matches!(rejected, Err(ConfigError::Conflict(_))), "{rejected:?}");
     // A value that was accepted under a different default does not block other changes.
     let mut after = overrides.clone();
     after.insert("retention.ms".to_owned(), "5".to_owned());

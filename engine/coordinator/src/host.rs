@@ -58,11 +58,11 @@ impl Producer {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect<A, Q> {
     /// Respond to a request.
-    Answer(Ticket, A),
+    Response(Ticket, A),
     /// Append records, and report the outcome.
     Append(Append),
     /// Send a request to another broker or core, and report the response.
-    Ask(Q),
+    HostRequest(Q),
 }
 
 /// Records to append atomically, in one batch.
@@ -162,12 +162,12 @@ pub enum AppendFailure {
 /// A coordinator of one partition, as its host drives it.
 pub trait Coordinator {
     /// The type of responses to requests.
-    type Answer;
+    type Response;
     /// The type of requests that the coordinator sends through its host.
-    type Ask;
+    type HostRequest;
 
     /// Returns the oldest effect that the host has yet to perform.
-    fn poll_effect(&mut self) -> Option<Effect<Self::Answer, Self::Ask>>;
+    fn poll_effect(&mut self) -> Option<Effect<Self::Response, Self::HostRequest>>;
 
     /// When [`Coordinator::expire_due`] has to be called again.
     fn next_deadline(&self) -> Option<Duration>;
@@ -210,12 +210,12 @@ impl<A, Q, T> Outbox<A, Q, T> {
         self.effects.pop_front()
     }
 
-    pub(crate) fn answer(&mut self, ticket: Ticket, answer: A) {
-        self.effects.push_back(Effect::Answer(ticket, answer));
+    pub(crate) fn respond(&mut self, ticket: Ticket, response: A) {
+        self.effects.push_back(Effect::Response(ticket, response));
     }
 
-    pub(crate) fn ask(&mut self, request: Q) {
-        self.effects.push_back(Effect::Ask(request));
+    pub(crate) fn request(&mut self, request: Q) {
+        self.effects.push_back(Effect::HostRequest(request));
     }
 
     /// Appends records. `then` is handed back when the outcome is known.

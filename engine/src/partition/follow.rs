@@ -303,7 +303,7 @@ impl Partition {
         })
     }
 
-    /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `leaves` is the diverging
+    /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `diverging` is the diverging
     /// epoch and its end offset from the fetch response. The next fetch shows whether that was far enough.
     ///
     /// # Errors
@@ -311,11 +311,11 @@ impl Partition {
     pub fn truncate_by_epoch(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
-        leaves: EpochEnd,
+        diverging: EpochEnd,
     ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
         Box::pin(async move {
             let me = Rc::clone(self);
-            let common = move |partition: &Self| partition.common_end(leaves);
+            let common = move |partition: &Self| partition.common_end(diverging);
             self.finish(
                 "truncation",
                 async move { me.truncate(epoch, common, Keep::Committed).await },
@@ -333,11 +333,11 @@ impl Partition {
     pub fn truncate_uncommitted(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
-        leaves: EpochEnd,
+        diverging: EpochEnd,
     ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
         Box::pin(async move {
             let me = Rc::clone(self);
-            let common = move |partition: &Self| partition.common_end(leaves);
+            let common = move |partition: &Self| partition.common_end(diverging);
             self.finish(
                 "truncation",
                 async move { me.truncate(epoch, common, Keep::Nothing).await },
@@ -348,17 +348,17 @@ impl Partition {
 
     /// The offset to which [`Partition::truncate_by_epoch`] would truncate the log.
     #[must_use]
-    pub fn common_end(&self, leaves: EpochEnd) -> Offset {
+    pub fn common_end(&self, diverging: EpochEnd) -> Offset {
         // The logs diverge somewhere in the remote part, whose epochs this replica has lost.
-        let Ok(own) = self.confirmed_epoch_end(leaves.epoch) else {
+        let Ok(own) = self.confirmed_epoch_end(diverging.epoch) else {
             return self.offsets().log_start;
         };
         match own {
             // This log lacks the leader's epoch, so everything after the end of our earlier epoch
             // diverges.
-            Some(own) if own.epoch != leaves.epoch => own.end,
-            Some(own) => own.end.min(leaves.end),
-            None => leaves.end,
+            Some(own) if own.epoch != diverging.epoch => own.end,
+            Some(own) => own.end.min(diverging.end),
+            None => diverging.end,
         }
     }
 

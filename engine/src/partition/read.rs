@@ -234,7 +234,7 @@ impl Partition {
     /// # Errors
     /// `OutOfRange`, also if this log cannot determine where the epoch ends. An offset below the local
     /// start is no error. Also those of [`Partition::confirmed_epoch_end`].
-    pub fn leaves(
+    pub fn diverging_epoch(
         &self,
         from: Offset,
         last_epoch: Option<LeaderEpoch>,

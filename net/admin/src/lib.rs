@@ -56,7 +56,7 @@ pub enum NodeRequest {
     Report {
         /// Whether to include the counters, and not only the health state.
         counts: bool,
-        answer: flume::Sender<Report>,
+        response: flume::Sender<Report>,
     },
     /// The node is to add a sample to its history, and then to drop `done`.
     Sample { done: flume::Sender<()> },
@@ -70,16 +70,16 @@ impl NodeChannel {
     /// Requests a report from core 0. It arrives once every core has responded or timed out. `None`
     /// if core 0 has not picked up earlier requests yet, or has stopped.
     #[must_use]
-    pub fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
-        let (answer, report) = flume::bounded(1);
-        self.0.try_send(NodeRequest::Report { counts, answer }).ok().map(|()| report)
+    pub fn call(&self, counts: bool) -> Option<flume::Receiver<Report>> {
+        let (response, report) = flume::bounded(1);
+        self.0.try_send(NodeRequest::Report { counts, response }).ok().map(|()| report)
     }
 
     /// What a node that is not ready yet waits for. Only the details name other nodes. Blocks for up to
     /// a second.
     #[must_use]
     pub fn why_starting(&self, with_details: bool) -> String {
-        let report = self.ask(false).and_then(|it| it.recv_timeout(Duration::from_secs(1)).ok());
+        let report = self.call(false).and_then(|it| it.recv_timeout(Duration::from_secs(1)).ok());
         let Some(mut report) = report else { return reporter::EARLY.to_owned() };
         if !with_details {
             report.standing.reach = None;
@@ -88,7 +88,7 @@ impl NodeChannel {
     }
 
     /// Requests a sample for the node's history. The returned channel closes when the node has taken
-    /// or skipped it. `None` as for [`Self::ask`].
+    /// or skipped it. `None` as for [`Self::call`].
     #[must_use]
     pub fn sample(&self) -> Option<flume::Receiver<()>> {
         let (done, closes) = flume::bounded(1);

@@ -90,7 +90,7 @@ impl Reporter {
         {
             return page.clone();
         }
-        let page = self.ask(true).await.map(|mut report| {
+        let page = self.call(true).await.map(|mut report| {
             cached.fill_in(&mut report);
             let own = self.tls.as_ref().and_then(|tls| tls.expires());
             report.certificates.extend(own.map(|until| (ADMIN_LISTENER.to_owned(), until)));
@@ -145,7 +145,7 @@ impl Reporter {
         let report = match &*cached {
             Some((at, report)) if at.elapsed() < HEALTH_FRESH => report.clone(),
             _ => {
-                let report = self.ask(false).await.map(Arc::new);
+                let report = self.call(false).await.map(Arc::new);
                 *cached = Some((Instant::now(), report.clone()));
                 report
             }
@@ -153,8 +153,8 @@ impl Reporter {
         (report, self.ever.load(Ordering::Relaxed))
     }
 
-    async fn ask(&self, counts: bool) -> Option<Report> {
-        let report = self.node.ask(counts)?;
+    async fn call(&self, counts: bool) -> Option<Report> {
+        let report = self.node.call(counts)?;
         let limit = if counts { TIMEOUT + SURVEY_TIMEOUT } else { TIMEOUT };
         let report = timeout(limit, report.recv_async()).await.ok()?.ok()?;
         self.ever.store(true, Ordering::Relaxed);

@@ -9,7 +9,7 @@ use engine::batch::validate::ValidateError;
 use engine::compress::Codec;
 use engine::error::{AckError, AppendError, LogError, ReadError, RemoteError};
 use engine::producer::ProducerError;
-use replication::controller::{ErrorKind, Refusal};
+use replication::controller::{ErrorKind, Rejection};
 use wire::error_code::ErrorCode;
 
 pub use crate::calls::Failure;
@@ -253,13 +253,13 @@ impl Coded for ProposeError {
             Self::TooLarge(_) => ErrorCode::RECORD_LIST_TOO_LARGE,
             Self::NotController => ErrorCode::NOT_CONTROLLER,
             Self::Defect => ErrorCode::UNKNOWN_SERVER_ERROR,
-            Self::Refused(code) => *code,
+            Self::Rejected(code) => *code,
             Self::Unreachable(_) => ErrorCode::REQUEST_TIMED_OUT,
         }
     }
 }
 
-impl Coded for Refusal {
+impl Coded for Rejection {
     fn code(&self) -> ErrorCode {
         match self.kind {
             ErrorKind::UnknownTopicOrPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -302,14 +302,14 @@ impl Coded for Refusal {
     }
 }
 
-/// Converts an error code from a remote controller back into a `Refusal`.
-pub fn rejection_of(code: ErrorCode) -> Refusal {
+/// Converts an error code from a remote controller back into a `Rejection`.
+pub fn rejection_of(code: ErrorCode) -> Rejection {
     let kind = REJECTIONS.iter().copied().find(|kind| {
-        let rejection = Refusal { kind: *kind, message: None };
+        let rejection = Rejection { kind: *kind, message: None };
         rejection.code() == code
     });
     let message = kind.is_none().then(|| code.message().to_owned());
-    Refusal { kind: kind.unwrap_or(ErrorKind::UnknownServerError), message }
+    Rejection { kind: kind.unwrap_or(ErrorKind::UnknownServerError), message }
 }
 
 /// The error kinds that `rejection_of` can recover from an error code.
@@ -334,8 +334,8 @@ const REJECTIONS: &[ErrorKind] = &[
     ErrorKind::NewLeaderElected,
 ];
 
-impl From<Refusal> for Failure {
-    fn from(rejection: Refusal) -> Self {
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Self {
         let code = rejection.code();
         match rejection.message {
             Some(message) => Self::new(code, message),

@@ -127,16 +127,16 @@ impl Client {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-        let code = self.ask(ApiKey::CreateTopics, 5, &request, |cur| {
+        let code = self.call(ApiKey::CreateTopics, 5, &request, |cur| {
             let response = CreateTopicsResponse::decode(cur, 5).expect("a response");
             ErrorCode(response.topics.first().expect("one topic").error_code)
         });
-        code.await.expect("answered")
+        code.await.expect("a response")
     }
 
     /// Sends a request and decodes its response with `read`; `None` if the node closes the
     /// connection.
-    pub async fn ask<'q, T>(
+    pub async fn call<'q, T>(
         &mut self,
         api: ApiKey,
         version: i16,

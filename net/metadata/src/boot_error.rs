@@ -153,7 +153,7 @@ pub enum AdoptError {
     },
     /// The controller rejected the topics.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The metadata could not be written.
     #[error("the metadata was not changed: {0}")]
     Metadata(String),

@@ -62,10 +62,10 @@ fn scram(mut carry: impl FnMut(usize, Vec<u8>) -> Vec<u8>) -> Option<String> {
     let (mut client, first) = ScramClient::begin(hash, "a,b", "hers", 1);
     let first = carry(0, first);
     let first = ClientFirst::read(&first).ok()?;
-    let (challenge, asked) = Challenge::new(hash, &first, &credential, 2);
-    let proof = client.answer(&carry(1, asked)).ok()??;
-    let signature = challenge.answer(&carry(2, proof)).ok()?;
-    client.answer(&carry(3, signature)).ok().map(|_| first.user.clone())
+    let (challenge, requested) = Challenge::new(hash, &first, &credential, 2);
+    let proof = client.respond(&carry(1, requested)).ok()??;
+    let signature = challenge.respond(&carry(2, proof)).ok()?;
+    client.respond(&carry(3, signature)).ok().map(|_| first.user.clone())
 }
 
 #[test]

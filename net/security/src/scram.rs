@@ -3,7 +3,7 @@
 //! ```text
 //! client  n,,n=alice,r=<client nonce>                      ClientFirst::read
 //! server  r=<both nonces>,s=<salt>,i=<iterations>          Challenge::new
-//! client  c=biws,r=<both nonces>,p=<proof>                 Challenge::answer
+//! client  c=biws,r=<both nonces>,p=<proof>                 Challenge::respond
 //! server  v=<signature>
 //! ```
 //!
@@ -221,7 +221,7 @@ impl Challenge {
     ///
     /// # Errors
     /// If the message is malformed, or the proof does not match the password.
-    pub fn answer(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
+    pub fn respond(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
         let text = text_of(message)?;
         let malformed = ScramError::Malformed;
         let (unproved, proof) = text.rsplit_once(",p=").ok_or(malformed("the proof is missing"))?;
@@ -321,10 +321,10 @@ mod tests {
             server_key: credential.server_key,
         };
         let proof = format!("c=biws,r={nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-        let answer = challenge.answer(proof.as_bytes()).expect("the right password");
-        assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+        let response = challenge.respond(proof.as_bytes()).expect("the right password");
+        assert_eq!(response, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         let other = proof.replace("dHzb", "dHzc");
-        assert_eq!(challenge.answer(other.as_bytes()), Err(ScramError::Denied));
+        assert_eq!(challenge.respond(other.as_bytes()), Err(ScramError::Denied));
     }
 
     /// An independent minimal client, for both hashes and any password.
@@ -333,16 +333,16 @@ mod tests {
         let message = format!("n,a=a=2Cb,{bare}");
         let first = ClientFirst::read(message.as_bytes())?;
         assert_eq!(first.user, "a,b");
-        let (challenge, asked) = Challenge::new(hash, &first, credential, 7);
-        let asked = String::from_utf8(asked).expect("text");
+        let (challenge, requested) = Challenge::new(hash, &first, credential, 7);
+        let requested = String::from_utf8(requested).expect("text");
         let salted = hash.salt_password(password, &credential.salt, credential.iterations);
         let client_key = hash.sign(&salted, b"Client Key");
         let stored_key = digest::digest(hash.digest(), &client_key);
-        let unproved = format!("c=biws,{}", asked.split(',').next().expect("the nonce"));
+        let unproved = format!("c=biws,{}", requested.split(',').next().expect("the nonce"));
         let signature =
-            hash.sign(stored_key.as_ref(), format!("{bare},{asked},{unproved}").as_bytes());
+            hash.sign(stored_key.as_ref(), format!("{bare},{requested},{unproved}").as_bytes());
         let proof: Vec<u8> = client_key.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
-        challenge.answer(format!("{unproved},p={}", STANDARD.encode(proof)).as_bytes())
+        challenge.respond(format!("{unproved},p={}", STANDARD.encode(proof)).as_bytes())
     }
 
     #[test]
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_are_refused() {
+    fn other_messages_are_rejected() {
         for message in [
             &b""[..],
             b"y,,n=a,r=b",

@@ -54,7 +54,7 @@ impl Connection {
     }
 
     /// Receives the response to the oldest pending request, which must be `sent`.
-    pub(crate) async fn answer<T>(
+    pub(crate) async fn response<T>(
         &self,
         sent: Sent,
         read: impl FnOnce(&mut Cursor<'_>, i16) -> Result<T, DecodeError>,
@@ -68,14 +68,14 @@ impl Connection {
     }
 
     /// Sends a request and waits for its response.
-    pub(crate) async fn ask<'q, Q: Message<'q>, T>(
+    pub(crate) async fn call<'q, Q: Message<'q>, T>(
         &mut self,
         version: i16,
         request: &Q,
         read: impl FnOnce(&mut Cursor<'_>, i16) -> Result<T, DecodeError>,
     ) -> Result<T, Lost> {
         let sent = self.send(version, request).await?;
-        self.answer(sent, read).await
+        self.response(sent, read).await
     }
 }
 

@@ -82,7 +82,7 @@ pub(crate) async fn run(
     dirs: &Dirs,
     adoption: Adoption,
 ) -> Result<(), AdoptError> {
-    let rejected = |error: &dyn std::fmt::Display| AdoptError::Refused(error.to_string());
+    let rejected = |error: &dyn std::fmt::Display| AdoptError::Rejected(error.to_string());
     let request = place(dirs, &adoption);
     let check = request.clone();
     let controller = core.controller.active.get().ok_or_else(|| {

@@ -18,8 +18,8 @@ pub(crate) const COLD_CODE: ColdCode = ColdCode {
 
 macro_rules! serve_call {
     (
-        hot { $($hot:ident -> $hot_answer:ty $(, $hot_cancellable:ident)?;)* }
-        cold { $($call:ident -> $answer:ty $(, $cancellable:ident)?;)* }
+        hot { $($hot:ident -> $hot_response:ty $(, $hot_cancellable:ident)?;)* }
+        cold { $($call:ident -> $response:ty $(, $cancellable:ident)?;)* }
     ) => {
         fn serve_call(
             core: &Rc<ApiCore>,

@@ -77,7 +77,7 @@ fn run(
     loop {
         let report = pending.as_ref().map_or(Err(TryRecvError::Disconnected), |it| it.try_recv());
         if !matches!(report, Err(TryRecvError::Empty)) {
-            pending = node.ask(false);
+            pending = node.call(false);
         }
         let message = state.message(report.ok().as_ref().map(Health::of));
         if !message.is_empty() && !manager.send(&message) {

@@ -123,7 +123,7 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
         return;
     }
     match send(config.interrupt_cpus(), root) {
-        Ok(Sent { moved, kept, refused: 0 }) => {
+        Ok(Sent { moved, kept, rejected: 0 }) => {
             logging::info!(
                 cpus = list,
                 interrupts = moved,
@@ -131,12 +131,12 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
                 "moved device interrupts to cores.interrupts.cpus"
             );
         }
-        Ok(Sent { moved, kept, refused }) if moved + kept > 0 => {
+        Ok(Sent { moved, kept, rejected }) if moved + kept > 0 => {
             logging::info!(
                 cpus = list,
                 interrupts = moved,
                 kept,
-                refused,
+                refused = rejected,
                 "moved device interrupts to cores.interrupts.cpus, except those that their \
                  drivers manage"
             );
@@ -159,7 +159,7 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
 struct Sent {
     moved: usize,
     kept: usize,
-    refused: usize,
+    rejected: usize,
 }
 
 fn send(to: &[usize], root: &Path) -> io::Result<Sent> {
@@ -181,7 +181,7 @@ fn send(to: &[usize], root: &Path) -> io::Result<Sent> {
             Ok(()) => sent.moved += 1,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {}
-            Err(_) => sent.refused += 1,
+            Err(_) => sent.rejected += 1,
         }
     }
     Ok(sent)
@@ -247,7 +247,7 @@ mod tests {
         send_interrupts(&config(&[]), root.path());
         assert_eq!(at("24/smp_affinity_list"), "0-7\n");
         let sent = send(&[0, 4], root.path()).expect("readable");
-        assert_eq!(sent, Sent { moved: 2, kept: 0, refused: 0 });
+        assert_eq!(sent, Sent { moved: 2, kept: 0, rejected: 0 });
         send_interrupts(&config(&["cores.interrupts.cpus=0-1"]), root.path());
         assert_eq!((&*at("1/smp_affinity_list"), &*at("24/smp_affinity_list")), ("0-1", "0-1"));
         assert_eq!(at("default_smp_affinity"), "ff\n");
@@ -259,7 +259,7 @@ mod tests {
         let file = |irq: u32| root.path().join(format!("proc/irq/{irq}/smp_affinity_list"));
         fs::write(file(24), "1,5\n").expect("written");
         let sent = send(&[0, 1, 4, 5], root.path()).expect("readable");
-        assert_eq!(sent, Sent { moved: 1, kept: 1, refused: 0 });
+        assert_eq!(sent, Sent { moved: 1, kept: 1, rejected: 0 });
         let lists = [1, 24].map(|irq| fs::read_to_string(file(irq)).expect("readable"));
         assert_eq!(lists, ["0-1,4-5", "1,5"]);
     }

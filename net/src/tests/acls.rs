@@ -32,7 +32,7 @@ fn a_denied_topic_stays_while_others_are_deleted() {
             permission_type: 3,
         };
         let request = CreateAclsRequest { creations: vec![acl].into() };
-        let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+        let code = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
             let response = CreateAclsResponse::decode(cur, 3).expect("a response");
             response.results.first().expect("one entry").error_code
         });
@@ -46,7 +46,7 @@ fn a_denied_topic_stays_while_others_are_deleted() {
         let names = ["mine-1", "theirs", "mine-2"];
         let topics = names.map(|name| DeleteTopicState { name: Some(name), ..Default::default() });
         let request = DeleteTopicsRequest { topics: (&topics).into(), ..Default::default() };
-        let outcome = client.ask(ApiKey::DeleteTopics, 6, &request, |cur| {
+        let outcome = client.call(ApiKey::DeleteTopics, 6, &request, |cur| {
             let response = DeleteTopicsResponse::decode(cur, 6).expect("a response");
             let outcome = response.responses.iter();
             let mut outcome: Vec<_> = outcome
@@ -59,7 +59,7 @@ fn a_denied_topic_stays_while_others_are_deleted() {
         let expected =
             [("mine-1", ErrorCode::NONE), ("mine-2", ErrorCode::NONE), ("theirs", denied)];
         let expected = expected.map(|(name, code)| (name.to_owned(), code));
-        assert_eq!(outcome.await.expect("answered"), expected);
+        assert_eq!(outcome.await.expect("a response"), expected);
     });
 }
 
@@ -79,14 +79,14 @@ fn a_dead_letter_topic_raises_no_feature_without_alter_on_the_cluster() {
             permission_type: 3,
         };
         let request = CreateAclsRequest { creations: vec![acl].into() };
-        client.ask(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
+        client.call(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
         let name = "errors.deadletterqueue.topic.name";
         let configs = vec![AlterableConfig { name, config_operation: 0, value: Some("dlq.g") }];
         let group =
             AlterConfigsResource { resource_type: 32, resource_name: "g", configs: configs.into() };
         let request =
             IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
-        let why = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+        let why = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
             let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
             response.responses.first().expect("one resource").error_message.map(str::to_owned)
         });

@@ -63,7 +63,7 @@ impl<'a> Broker<'a> {
     }
 
     fn metric(&self, name: &str) -> u64 {
-        let report = self.handle.admin.ask(true).expect("the node runs");
+        let report = self.handle.admin.call(true).expect("the node runs");
         assert!(self.world.run_until(MINUTE, || !report.is_empty()));
         let report = report.try_recv().expect("a report");
         let page = Renderer::new(Limits { topics: 0, lags: 0 }, 1).page(&report, Form::Prometheus);
@@ -160,7 +160,7 @@ fn the_cores_of_a_broker_catch_up_in_turns_while_a_client_uses_the_drive() {
             let topic = ReassignableTopic { name: "t", partitions: (0..64).map(moved).collect() };
             let topics = vec![topic].into();
             let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-            client.ask(ApiKey::AlterPartitionReassignments, 0, &request, |_| ()).await
+            client.call(ApiKey::AlterPartitionReassignments, 0, &request, |_| ()).await
         });
         let batch = batch_of(BATCH_BYTES, 0).len() as u64;
         let all = 64 * BATCHES as u64 * batch;

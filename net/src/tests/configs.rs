@@ -43,13 +43,13 @@ pub(super) async fn alter(
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource].into(), validate_only };
-    let received = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let received = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         let outcome = response.responses.first().expect("one resource");
         assert_eq!(outcome.resource_type, kind);
         (ErrorCode(outcome.error_code), outcome.error_message.unwrap_or_default().to_owned())
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 /// Name, value and source of every key.
@@ -67,7 +67,7 @@ async fn describe(
         resources: vec![resource].into(),
         ..DescribeConfigsRequest::default()
     };
-    let received = client.ask(ApiKey::DescribeConfigs, 4, &request, |cur| {
+    let received = client.call(ApiKey::DescribeConfigs, 4, &request, |cur| {
         let response = DescribeConfigsResponse::decode(cur, 4).expect("a response");
         let outcome = response.results.first().expect("one resource");
         if outcome.error_code != 0 {
@@ -82,12 +82,12 @@ async fn describe(
         });
         Ok(configs.collect())
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 async fn list(client: &mut Client, kinds: &[i8]) -> Result<Vec<(i8, String)>, ErrorCode> {
     let request = ListConfigResourcesRequest { resource_types: kinds.to_vec().into() };
-    let received = client.ask(ApiKey::ListConfigResources, 1, &request, |cur| {
+    let received = client.call(ApiKey::ListConfigResources, 1, &request, |cur| {
         let response = ListConfigResourcesResponse::decode(cur, 1).expect("a response");
         if response.error_code != 0 {
             return Err(ErrorCode(response.error_code));
@@ -95,7 +95,7 @@ async fn list(client: &mut Client, kinds: &[i8]) -> Result<Vec<(i8, String)>, Er
         let found = response.config_resources.iter();
         Ok(found.map(|one| (one.resource_type, one.resource_name.to_owned())).collect())
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 /// Sets the level of a feature; `kind` is the upgrade type: 1 up, 2 safely down.
@@ -116,14 +116,14 @@ async fn update(
         feature_updates: vec![update].into(),
         ..UpdateFeaturesRequest::default()
     };
-    let received = client.ask(ApiKey::UpdateFeatures, version, &request, |cur| {
+    let received = client.call(ApiKey::UpdateFeatures, version, &request, |cur| {
         let response = UpdateFeaturesResponse::decode(cur, version).expect("a response");
         let outcome = response.results.iter().count();
         assert_eq!(outcome, usize::from(version < 2 && response.error_code == 0));
         let text = response.error_message.unwrap_or_default().to_owned();
         (ErrorCode(response.error_code), text)
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 #[test]
@@ -257,23 +257,23 @@ fn consumer_groups_are_served_according_to_their_feature_level() {
             topic_partitions: Some(Vec::new().into()),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        let received = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+        let received = client.call(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
             let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
             assert_eq!(response.error_message, None);
             ErrorCode(response.error_code)
         });
-        received.await.expect("answered")
+        received.await.expect("a response")
     }
     async fn described(client: &mut Client) -> Vec<ErrorCode> {
         let request = ConsumerGroupDescribeRequest {
             group_ids: vec!["g", "h", ""].into(),
             ..Default::default()
         };
-        let received = client.ask(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
+        let received = client.call(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
             let response = ConsumerGroupDescribeResponse::decode(cur, 1).expect("a response");
             response.groups.iter().map(|group| ErrorCode(group.error_code)).collect()
         });
-        received.await.expect("answered")
+        received.await.expect("a response")
     }
     let node = Whole::start(5, 1, &[]);
     node.run(|rt, addr| async move {
@@ -315,11 +315,11 @@ fn an_overlong_error_message_is_truncated() {
             feature_updates: vec![update].into(),
             ..UpdateFeaturesRequest::default()
         };
-        let received = client.ask(ApiKey::UpdateFeatures, 2, &request, |cur| {
+        let received = client.call(ApiKey::UpdateFeatures, 2, &request, |cur| {
             let response = UpdateFeaturesResponse::decode(cur, 2).expect("a response");
             (ErrorCode(response.error_code), response.error_message.unwrap_or_default().len())
         });
-        let (code, len) = received.await.expect("answered");
+        let (code, len) = received.await.expect("a response");
         assert_eq!(code, ErrorCode::INVALID_UPDATE_VERSION);
         assert!((1000..4000).contains(&len), "{len} bytes");
     });

@@ -27,14 +27,14 @@ fn hello(correlation_id: i32) -> Vec<u8> {
 }
 
 fn correlation_id(response: &[u8]) -> i32 {
-    Cursor::new(response).i32().expect("an answer has a header")
+    Cursor::new(response).i32().expect("a response has a header")
 }
 
 /// Checks that an ordinary client on its own connection is served now.
 async fn is_served(rt: &Rt, addr: SocketAddr) {
     let client = Client::connect(rt, addr).await;
     client.send(&hello(7)).await.expect("sent");
-    let response = client.recv_frame().await.expect("answered");
+    let response = client.recv_frame().await.expect("a response");
     assert_eq!(correlation_id(&response), 7);
 }
 
@@ -46,7 +46,7 @@ fn requests_received_together_get_responses_in_order() {
         let all: Vec<u8> = (0..500).flat_map(hello).collect();
         client.send(&all).await.expect("sent");
         for id in 0..500 {
-            let response = client.recv_frame().await.expect("answered");
+            let response = client.recv_frame().await.expect("a response");
             assert_eq!(correlation_id(&response), id);
         }
     });
@@ -65,7 +65,7 @@ fn responses_to_requests_received_together_are_sent_together() {
             (0..100).flat_map(|id| frame(ApiKey::Produce, 9, id, &request)).collect();
         client.send(&all).await.expect("sent");
         for _ in 0..100 {
-            client.recv_frame().await.expect("answered");
+            client.recv_frame().await.expect("a response");
         }
     });
     // Expected sends: one by the client, one for the responses to the requests that fit into the
@@ -95,7 +95,7 @@ fn an_unknown_version_of_api_versions_gets_a_version_0_response() {
         let mut bytes = hello(1);
         bytes[6..8].copy_from_slice(&99i16.to_be_bytes());
         client.send(&bytes).await.expect("sent");
-        let received = client.recv_frame().await.expect("answered");
+        let received = client.recv_frame().await.expect("a response");
         let mut cur = Cursor::new(&received);
         assert_eq!(cur.i32(), Ok(1));
         let response = ApiVersionsResponse::decode(&mut cur, 0).expect("version 0");
@@ -262,7 +262,7 @@ fn large_and_small_frames_may_be_cut_anywhere() {
                 rt.sleep(Duration::from_millis(20)).await;
                 client.send(tail).await.expect("sent");
                 for id in 1..=5 {
-                    let response = client.recv_frame().await.expect("answered");
+                    let response = client.recv_frame().await.expect("a response");
                     assert_eq!(correlation_id(&response), id, "cut at {split}");
                 }
             }
@@ -289,7 +289,7 @@ fn who_trickles_gives_way_to_others() {
                 let _ = client.send(&[0]).await;
             }
         }
-        let response = honest.recv_frame().await.expect("answered");
+        let response = honest.recv_frame().await.expect("a response");
         assert_eq!(correlation_id(&response), 9);
     });
 }

@@ -69,7 +69,7 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
         topics: vec![topic].into(),
         ..FetchRequest::default()
     };
-    let received = client.ask(ApiKey::Fetch, 18, &request, |cur| {
+    let received = client.call(ApiKey::Fetch, 18, &request, |cur| {
         let response = FetchResponse::decode(cur, 18).expect("a response");
         assert_eq!(response.error_code, 0);
         let topic = response.responses.first().expect("one topic");
@@ -84,7 +84,7 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
             diverging: data.diverging_epoch.end_offset,
         }
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 /// A fake broker: it has a port for the controller to probe, and sends a broker's requests.
@@ -146,11 +146,11 @@ impl Remote {
             log_dirs: vec![Uuid([directory; 16])].into(),
             ..BrokerRegistrationRequest::default()
         };
-        let received = client.ask(ApiKey::BrokerRegistration, 4, &request, |cur| {
+        let received = client.call(ApiKey::BrokerRegistration, 4, &request, |cur| {
             let response = BrokerRegistrationResponse::decode(cur, 4).expect("a response");
             (ErrorCode(response.error_code), response.broker_epoch)
         });
-        let (code, epoch) = received.await.expect("answered");
+        let (code, epoch) = received.await.expect("a response");
         assert_eq!(code, ErrorCode::NONE);
         Self { client, epoch, listener }
     }
@@ -163,33 +163,33 @@ impl Remote {
             current_metadata_offset: applied,
             ..BrokerHeartbeatRequest::default()
         };
-        let received = self.client.ask(ApiKey::BrokerHeartbeat, 2, &request, |cur| {
+        let received = self.client.call(ApiKey::BrokerHeartbeat, 2, &request, |cur| {
             let response = BrokerHeartbeatResponse::decode(cur, 2).expect("a response");
             assert_eq!(response.error_code, 0);
             !response.is_fenced
         });
-        received.await.expect("answered")
+        received.await.expect("a response")
     }
 }
 
 /// The ids of the unfenced brokers.
 async fn serving(client: &mut Client) -> Vec<i32> {
     let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
-    let received = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
+    let received = client.call(ApiKey::DescribeCluster, 1, &request, |cur| {
         let response = DescribeClusterResponse::decode(cur, 1).expect("a response");
         response.brokers.iter().map(|broker| broker.broker_id).collect()
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 /// The ids of the brokers that Metadata responses list.
 async fn named(client: &mut Client) -> Vec<i32> {
     let request = MetadataRequest { topics: Some(Vec::new().into()), ..Default::default() };
-    let received = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let received = client.call(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         response.brokers.iter().map(|broker| broker.node_id).collect()
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 #[test]
@@ -200,11 +200,11 @@ fn each_listener_serves_and_names_its_own_requests() {
         for addr in [addr, controller] {
             let mut client = Client::connect(&rt, addr).await;
             let request = ApiVersionsRequest::default();
-            let received = client.ask(ApiKey::ApiVersions, 0, &request, |cur| {
+            let received = client.call(ApiKey::ApiVersions, 0, &request, |cur| {
                 let response = ApiVersionsResponse::decode(cur, 0).expect("a response");
                 response.api_keys.iter().map(|api| api.api_key).collect::<Vec<_>>()
             });
-            served.push(received.await.expect("answered"));
+            served.push(received.await.expect("a response"));
         }
         let has = |api: ApiKey| [&served[0], &served[1]].map(|all| all.contains(&api.key()));
         assert_eq!(has(ApiKey::Produce), [true, false]);
@@ -212,7 +212,7 @@ fn each_listener_serves_and_names_its_own_requests() {
         assert_eq!(has(ApiKey::CreateTopics), [true, true]);
         let mut client = Client::connect(&rt, addr).await;
         let beat = BrokerHeartbeatRequest::default();
-        let received = client.ask(ApiKey::BrokerHeartbeat, 2, &beat, |_| ()).await;
+        let received = client.call(ApiKey::BrokerHeartbeat, 2, &beat, |_| ()).await;
         assert!(received.is_none(), "a client's listener closes on it");
     });
 }
@@ -345,17 +345,17 @@ fn a_forwarded_request_is_served_as_its_clients() {
                 client_host_address: &[10, 0, 0, 1],
             };
             let mut broker = Client::connect(&rt, controller).await;
-            let received = broker.ask(ApiKey::Envelope, 0, &request, |cur| {
+            let received = broker.call(ApiKey::Envelope, 0, &request, |cur| {
                 let response = EnvelopeResponse::decode(cur, 0).expect("a response");
                 (ErrorCode(response.error_code), response.response_data.map(<[u8]>::to_vec))
             });
-            received.await.expect("answered")
+            received.await.expect("a response")
         };
         let rejected = forward(b"?").await;
         assert_eq!(rejected, (ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE, None));
         let (code, received) = forward(b"\0\0\x05User\x06alice\0\0").await;
         assert_eq!(code, ErrorCode::NONE);
-        let received = received.expect("an answer");
+        let received = received.expect("a response");
         let mut cur = wire::cursor::Cursor::new(&received);
         let header = ResponseHeader::decode(&mut cur, ApiKey::DeleteTopics, 5).expect("a header");
         assert_eq!(header.correlation_id, 77);
@@ -399,7 +399,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
                 topics,
                 ..Default::default()
             };
-            let received = replica.ask(ApiKey::FetchSnapshot, 1, &request, |cur| {
+            let received = replica.call(ApiKey::FetchSnapshot, 1, &request, |cur| {
                 let response = FetchSnapshotResponse::decode(cur, 1).expect("a response");
                 let topic = response.topics.first().expect("one topic");
                 let part = topic.partitions.first().expect("one partition");
@@ -407,7 +407,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
                 let Records::Inline(bytes) = part.unaligned_records else { panic!("inline") };
                 (usize::try_from(part.size).expect("a length"), bytes.to_vec())
             });
-            let (all, bytes) = received.await.expect("answered");
+            let (all, bytes) = received.await.expect("a response");
             assert!((1..=333).contains(&bytes.len()));
             size = all;
             whole.extend(bytes);

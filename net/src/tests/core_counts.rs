@@ -68,7 +68,7 @@ pub(super) async fn pipeline(client: &Client, requests: &[Vec<i32>]) {
     };
     client.send(&requests.iter().flat_map(request).collect::<Vec<_>>()).await.expect("sent");
     for _ in requests {
-        let response = client.recv_frame().await.expect("answered");
+        let response = client.recv_frame().await.expect("a response");
         let mut cur = Cursor::new(&response);
         ResponseHeader::decode(&mut cur, ApiKey::Produce, 9).expect("a header");
         let response = ProduceResponse::decode(&mut cur, 9).expect("a response");

@@ -269,7 +269,7 @@ fn records_and_topics_are_deleted() {
             let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
             let (topics, timeout_ms) = (vec![topic].into(), 30_000);
             let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
-            client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await.expect("answered");
+            client.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await.expect("a response");
             assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
         }
     });

@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     fn why_not_ready(&self, node: usize) -> Vec<String> {
-        let report = self.handles[&node].admin.ask(false).expect("it runs");
+        let report = self.handles[&node].admin.call(false).expect("it runs");
         self.world.run_until(SOON, || !report.is_empty());
         admin::health::missing(&report.try_recv().expect("a report"))
     }
@@ -312,7 +312,7 @@ fn a_directory_of_a_deleted_topic_is_not_taken_for_the_new_topic_of_that_name() 
     cluster.client(1, async |mut client| {
         let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
         let request = DeleteTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-        client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await;
+        client.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await;
     });
     cluster.world.run_for(SECOND);
     cluster.client(1, async |mut client| create(&mut client, &[1, 2, 3], &[]).await);

@@ -31,7 +31,7 @@ async fn denied<'q>(
     request: &impl Message<'q>,
     read: fn(&mut Cursor<'_>) -> Codes,
 ) {
-    let codes = client.ask(api, version, request, read).await.expect("answered");
+    let codes = client.call(api, version, request, read).await.expect("a response");
     let expected = [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::NONE];
     let expected: Codes = NAMES.map(str::to_owned).into_iter().zip(expected).collect();
     assert_eq!(codes, expected, "{}", api.name());
@@ -48,7 +48,7 @@ async fn deny_everything(client: &mut Client, topic: &str) {
         permission_type: 2,
     };
     let request = CreateAclsRequest { creations: vec![acl].into() };
-    let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+    let code = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
         let response = CreateAclsResponse::decode(cur, 3).expect("a response");
         response.results.first().expect("one entry").error_code
     });
@@ -112,7 +112,7 @@ fn each_topic_is_authorized_separately() {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-        client.ask(ApiKey::CreateTopics, 5, &request, |_| ()).await.expect("answered");
+        client.call(ApiKey::CreateTopics, 5, &request, |_| ()).await.expect("a response");
         deny_everything(&mut client, NAMES[0]).await;
         configs_are_denied(&mut client).await;
         // The node places the replicas: null assignments differ from an empty list.

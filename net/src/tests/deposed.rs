@@ -67,7 +67,7 @@ async fn epoch_end(client: &mut Client, leader_epoch: i32) -> (ErrorCode, i64) {
     let part = OffsetForLeaderPartition { leader_epoch, ..OffsetForLeaderPartition::default() };
     let topic = OffsetForLeaderTopic { topic: "t", partitions: vec![part].into() };
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic].into() };
-    let response = client.ask(ApiKey::OffsetForLeaderEpoch, 4, &request, |cur| {
+    let response = client.call(ApiKey::OffsetForLeaderEpoch, 4, &request, |cur| {
         let response = OffsetForLeaderEpochResponse::decode(cur, 4).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let part = topic.partitions.first().expect("one partition");

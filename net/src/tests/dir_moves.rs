@@ -31,18 +31,18 @@ pub(super) async fn alter(
         vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.to_vec().into() }];
     let dirs = vec![AlterReplicaLogDir { path, topics: topics.into() }];
     let request = AlterReplicaLogDirsRequest { dirs: dirs.into(), ..Default::default() };
-    let requested = client.ask(ApiKey::AlterReplicaLogDirs, 2, &request, |cur| {
+    let requested = client.call(ApiKey::AlterReplicaLogDirs, 2, &request, |cur| {
         let response = AlterReplicaLogDirsResponse::decode(cur, 2).expect("a response");
         let results = response.results.iter().flat_map(|topic| topic.partitions.to_vec());
         results.map(|result| ErrorCode(result.error_code)).collect()
     });
-    requested.await.expect("answered")
+    requested.await.expect("a response")
 }
 
 /// For every replica: directory, topic, partition, lag, and whether it is a future replica.
 async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let requested = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
+    let requested = client.call(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
         let mut found = Vec::new();
         for dir in &response.results {
@@ -55,7 +55,7 @@ async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> 
         }
         found
     });
-    requested.await.expect("answered")
+    requested.await.expect("a response")
 }
 
 /// The directories of the partitions of `t`. None may have a future replica.
@@ -78,11 +78,11 @@ async fn set(client: &mut Client, resource_name: &str, name: &str, value: &str) 
         AlterConfigsResource { resource_type: 4, resource_name, configs: vec![config].into() };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource].into(), validate_only: false };
-    let requested = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let requested = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         ErrorCode(response.responses.first().expect("one").error_code)
     });
-    requested.await.expect("answered")
+    requested.await.expect("a response")
 }
 
 /// A node with two log directories and records in the two partitions of `t`.
@@ -268,12 +268,12 @@ fn a_moved_partition_fails_with_its_new_directory_alone() {
 /// The directories that DescribeLogDirs reports as cordoned.
 async fn cordoned(client: &mut Client) -> Vec<String> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let requested = client.ask(ApiKey::DescribeLogDirs, 5, &request, |cur| {
+    let requested = client.call(ApiKey::DescribeLogDirs, 5, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 5).expect("a response");
         let dirs = response.results.iter().filter(|dir| dir.is_cordoned);
         dirs.map(|dir| dir.log_dir.to_owned()).collect()
     });
-    requested.await.expect("answered")
+    requested.await.expect("a response")
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(super) async fn facts(
     request: &DescribeFactsRequest,
 ) -> DescribeFactsResponse {
     let read = |cur: &mut wire::cursor::Cursor<'_>| DescribeFactsResponse::decode(cur, 0);
-    client.ask(ApiKey::DescribeFacts, 0, request, read).await.expect("a response").expect("valid")
+    client.call(ApiKey::DescribeFacts, 0, request, read).await.expect("a response").expect("valid")
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn the_request_is_announced_by_a_capability_and_not_by_its_key() {
             ..Default::default()
         };
         let mut client = Client::connect(&rt, addr).await;
-        let checked = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
+        let checked = client.call(ApiKey::ApiVersions, 4, &request, |cur| {
             let response = ApiVersionsResponse::decode(cur, 4).expect("valid");
             assert_eq!(
                 response.capabilities.to_vec(),

@@ -57,7 +57,7 @@ fn allow_only(node: &Whole, principal: &'static str, resource: (i8, &'static str
         };
         let request = CreateAclsRequest { creations: vec![acl].into() };
         let mut client = Client::connect(&rt, addr).await;
-        let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+        let code = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
             let response = CreateAclsResponse::decode(cur, 3).expect("a response");
             response.results.first().expect("one entry").error_code
         });
@@ -100,7 +100,7 @@ fn events_report_changes_and_their_principals_but_not_the_start() {
             subscribed_topic_names: Some(vec!["t"].into()),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        let code = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &join, |cur| {
+        let code = client.call(ApiKey::ConsumerGroupHeartbeat, 1, &join, |cur| {
             ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response").error_code
         });
         assert_eq!(code.await, Some(0));

@@ -167,7 +167,7 @@ fn a_new_log_start_offset_and_a_closed_partition_are_reported() {
             rt.sleep(SECOND).await;
             let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
             let request = DeleteTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-            admin.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await
+            admin.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await
         };
         let began = rt.now();
         let (received, _) = join(consumer.fetch(), deleting).await;
@@ -201,7 +201,7 @@ fn a_permission_that_is_withdrawn_ends_the_watches_with_the_next_fetch() {
         };
         let request = CreateAclsRequest { creations: vec![entry].into() };
         let mut admin = Client::connect(&rt, addrs[0]).await;
-        admin.ask(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("answered");
+        admin.call(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
         let errors: Vec<_> = consumer.fetch().await.iter().map(|it| it.error).collect();
         assert_eq!(errors, [ErrorCode::TOPIC_AUTHORIZATION_FAILED; PARTITIONS as usize]);
         rt.sleep(SECOND).await;
@@ -375,7 +375,7 @@ fn long_polls_work_without_room_for_their_watches() {
             let request =
                 FetchRequest { max_wait_ms: 1, min_bytes: 1, topics, ..Default::default() };
             let mut client = Client::connect(&rt, addrs[0]).await;
-            client.ask(ApiKey::Fetch, 12, &request, |_| ()).await.expect("answered");
+            client.call(ApiKey::Fetch, 12, &request, |_| ()).await.expect("a response");
             polls.push((client, FetchRequest { max_wait_ms: 20_000, ..request }));
         }
         polls
@@ -388,7 +388,7 @@ fn long_polls_work_without_room_for_their_watches() {
             write(&mut Client::connect(&rt, addrs[0]).await, 0, "x").await;
         };
         let began = rt.now();
-        assert!(join(client.ask(ApiKey::Fetch, 12, &request, |_| ()), writing).await.0.is_some());
+        assert!(join(client.call(ApiKey::Fetch, 12, &request, |_| ()), writing).await.0.is_some());
         assert!(rt.now().since(began) < 2 * SECOND, "it ended before its deadline");
     });
 }
@@ -438,8 +438,8 @@ fn long_polls_sleep_while_an_isr_change_is_retried() {
     let led = || (1..2 * PARTITIONS).step_by(2);
     // The first broker is the follower and the controller, so the second cannot remove it from an ISR.
     let (first, second) = (brokers.nodes[0], brokers.nodes[1]);
-    brokers.world.refuse(first, second);
-    brokers.world.refuse(second, first);
+    brokers.world.reject(first, second);
+    brokers.world.reject(second, first);
     brokers.world.reset_connections(first, second);
     let consumers = brokers.run(async move |rt, addrs| {
         let mut consumers = Vec::new();

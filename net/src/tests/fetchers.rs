@@ -163,7 +163,7 @@ fn a_follower_closes_the_sessions_that_it_leaves() {
     let deleted = pair.client(Duration::from_secs(5), async |mut client| {
         let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
         let request = DeleteTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-        client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await
+        client.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await
     });
     assert_eq!((deleted, pair.observed().fetch_sessions), (Some(Some(())), 0));
 }

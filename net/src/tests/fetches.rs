@@ -29,7 +29,7 @@ async fn produce(client: &mut Client, partition: i32, value_len: usize) {
     let topic = TopicProduceData { name: "t", partition_data, ..TopicProduceData::default() };
     let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
     let request = ProduceRequest { acks, timeout_ms, topic_data, ..ProduceRequest::default() };
-    let code = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let code = client.call(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         let topic = response.responses.first().expect("one topic");
         topic.partition_responses.first().expect("one partition").error_code
@@ -55,7 +55,7 @@ fn of<'a>(topic: &'a str, parts: Vec<FetchPartition>) -> FetchRequest<'a> {
 type FetchSummary = (ErrorCode, i32, Vec<(i32, ErrorCode, usize)>);
 
 async fn fetch(client: &mut Client, request: &FetchRequest<'_>) -> FetchSummary {
-    let outcome = client.ask(ApiKey::Fetch, 12, request, |cur| {
+    let outcome = client.call(ApiKey::Fetch, 12, request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let mut partitions = Vec::new();
         for topic in &response.responses {
@@ -66,7 +66,7 @@ async fn fetch(client: &mut Client, request: &FetchRequest<'_>) -> FetchSummary 
         }
         (ErrorCode(response.error_code), response.session_id, partitions)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn a_connection_pins_cache_memory_for_one_response_at_a_time() {
         rt.sleep(Duration::from_secs(1)).await;
         produce(&mut producer, 0, 1000).await;
         for id in [1, 2] {
-            let response = client.recv_frame().await.expect("answered");
+            let response = client.recv_frame().await.expect("a response");
             assert_eq!(response[..4], i32::to_be_bytes(id));
         }
         assert!(rt.now().since(started) < Duration::from_secs(3));
@@ -309,7 +309,7 @@ fn a_long_poll_ends_for_the_request_behind_it() {
             rt.sleep(Duration::from_secs(1)).await;
             client.send(&padded_metadata(2, len)).await.expect("sent");
             for id in [1, 2] {
-                let response = client.recv_frame().await.expect("answered");
+                let response = client.recv_frame().await.expect("a response");
                 assert_eq!(response[..4], i32::to_be_bytes(id), "behind {len} bytes");
             }
             let waited = rt.now().since(started);

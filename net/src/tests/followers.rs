@@ -38,7 +38,7 @@ struct Log {
     /// Epoch of each record from `start` on.
     epochs: Vec<i32>,
     /// The fetch offset and log start offset of each request from the follower.
-    asked: Vec<(i64, i64)>,
+    requested: Vec<(i64, i64)>,
     /// The last batch is sent with a flipped bit.
     is_damaged: bool,
     /// ApiVersions requests so far: one for each connection, and the probes.
@@ -75,22 +75,22 @@ impl Log {
 
     /// Where a follower's log diverges from this one, if it ends at `from` with a record of
     /// `epoch`.
-    fn leaves(&self, from: i64, epoch: i32) -> Option<(i32, i64)> {
+    fn diverging_epoch(&self, from: i64, epoch: i32) -> Option<(i32, i64)> {
         let known = self.epochs.iter().filter(|known| **known <= epoch);
         let end = self.start + i64::try_from(known.clone().count()).expect("few");
         let largest = known.max().copied()?;
         (epoch >= 0 && (largest < epoch || end < from)).then_some((largest, end))
     }
 
-    fn answer(&mut self, request: &FetchRequest<'_>) -> Option<(ErrorCode, (i32, i64), Vec<u8>)> {
-        let asked = request.topics.first()?.partitions.first()?;
-        let (from, last_epoch) = (asked.fetch_offset, asked.last_fetched_epoch);
-        self.asked.push((from, asked.log_start_offset));
+    fn respond(&mut self, request: &FetchRequest<'_>) -> Option<(ErrorCode, (i32, i64), Vec<u8>)> {
+        let requested = request.topics.first()?.partitions.first()?;
+        let (from, last_epoch) = (requested.fetch_offset, requested.last_fetched_epoch);
+        self.requested.push((from, requested.log_start_offset));
         let none = (-1, -1);
         if from < self.start || from > self.end() && last_epoch < 0 {
             return Some((ErrorCode::OFFSET_OUT_OF_RANGE, none, Vec::new()));
         }
-        Some(match self.leaves(from, last_epoch) {
+        Some(match self.diverging_epoch(from, last_epoch) {
             Some(end) => (ErrorCode::NONE, end, Vec::new()),
             None => (ErrorCode::NONE, none, self.batches(from)),
         })
@@ -110,7 +110,7 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
         }
         let mut cur = Cursor::new(&frame);
         let header = RequestHeader::decode(&mut cur).expect("a header");
-        let answer = match header.api {
+        let response = match header.api {
             ApiKey::ApiVersions => {
                 log.borrow_mut().greetings += 1;
                 let key = |api: ApiKey, max_version| ApiVersion {
@@ -119,8 +119,9 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
                     max_version,
                 };
                 let keys = [key(ApiKey::Fetch, 17), key(ApiKey::ListOffsets, 7)];
-                let answer = ApiVersionsResponse { api_keys: (&keys).into(), ..Default::default() };
-                framed(&header, &answer)
+                let response =
+                    ApiVersionsResponse { api_keys: (&keys).into(), ..Default::default() };
+                framed(&header, &response)
             }
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(&mut cur, header.api_version).expect("a fetch");
@@ -129,7 +130,7 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
                     true => {
                         topic_id.map(|_| (ErrorCode::NOT_LEADER_OR_FOLLOWER, (-1, -1), Vec::new()))
                     }
-                    false => log.borrow_mut().answer(&request),
+                    false => log.borrow_mut().respond(&request),
                 };
                 if outcome.as_ref().is_none_or(|outcome| outcome.2.is_empty()) {
                     rt.sleep(Duration::from_millis(20)).await;
@@ -145,21 +146,22 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
                         ..PartitionData::default()
                     };
                     let partitions = vec![data].into();
-                    let topic_id = topic_id.expect("a topic was asked for");
+                    let topic_id = topic_id.expect("a topic was requested");
                     FetchableTopicResponse { topic_id, partitions, ..Default::default() }
                 });
-                let answer = FetchResponse {
+                let response = FetchResponse {
                     responses: responses.into_iter().collect(),
                     ..Default::default()
                 };
-                framed(&header, &answer)
+                framed(&header, &response)
             }
             ApiKey::ListOffsets => {
                 let request =
                     ListOffsetsRequest::decode(&mut cur, header.api_version).expect("a request");
-                let asked = request.topics.first().expect("one").partitions.first().expect("one");
+                let requested =
+                    request.topics.first().expect("one").partitions.first().expect("one");
                 let log = log.borrow();
-                let offset = if asked.timestamp == -2 { log.start } else { log.end() };
+                let offset = if requested.timestamp == -2 { log.start } else { log.end() };
                 let found = ListOffsetsPartitionResponse { offset, ..Default::default() };
                 let topic = ListOffsetsTopicResponse { name: "t", partitions: vec![found].into() };
                 framed(
@@ -169,17 +171,17 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
             }
             other => panic!("a follower asks for {other:?}"),
         };
-        if stream.send(&[&answer]).await.is_err() {
+        if stream.send(&[&response]).await.is_err() {
             return;
         }
     }
 }
 
-fn framed<'a>(header: &RequestHeader<'_>, answer: &impl Message<'a>) -> Vec<u8> {
+fn framed<'a>(header: &RequestHeader<'_>, response: &impl Message<'a>) -> Vec<u8> {
     let mut w = Writer::new();
     let mark = w.begin_frame();
     header.response().encode(&mut w, header.api, header.api_version);
-    schema::encode(answer, &mut w, header.api_version).expect("a known version");
+    schema::encode(response, &mut w, header.api_version).expect("a known version");
     w.end_frame(mark).expect("small");
     w.into_bytes()
 }
@@ -230,9 +232,9 @@ fn create_followed(node: &Whole) {
 
 /// Waits for a fetch from this offset, with this log start.
 fn reaches(node: &Whole, log: &RefCell<Log>, place: (i64, i64)) {
-    let is_there = || log.borrow().asked.last() == Some(&place);
+    let is_there = || log.borrow().requested.last() == Some(&place);
     let came = node.world.run_until(Duration::from_secs(5), is_there);
-    assert!(came, "{place:?}: {:?}", log.borrow().asked.last());
+    assert!(came, "{place:?}: {:?}", log.borrow().requested.last());
 }
 
 #[test]
@@ -240,7 +242,7 @@ fn a_follower_goes_where_its_leader_is() {
     let (node, log, _) = following();
     let comes_to = |place| reaches(&node, &log, place);
     comes_to((3, 0));
-    let first = log.borrow().asked[0];
+    let first = log.borrow().requested[0];
     assert_eq!(first, (0, 0));
     // The follower also deletes records below the leader's log start offset.
     log.borrow_mut().start = 2;
@@ -281,7 +283,7 @@ fn a_reassigned_replica_does_not_fetch_while_another_core_opens_logs() {
         let meanwhile = async {
             rt.sleep(STEP / 2).await;
             assert!(machine.exists(Path::new("/data/t-0")).await.expect("readable"));
-            assert_eq!(seen.borrow().asked.first(), None);
+            assert_eq!(seen.borrow().requested.first(), None);
         };
         join(reassign(&mut client, &[1]), meanwhile).await;
     });
@@ -327,7 +329,7 @@ fn a_follower_leaves_the_broker_at_its_leaders_old_address() {
     // Less than the time after which it would leave an unchanged address.
     node.world.run_for(Duration::from_secs(4));
     assert!(other.borrow().greetings > 0);
-    assert_eq!(log.borrow().asked.last(), Some(&(3, 0)));
+    assert_eq!(log.borrow().requested.last(), Some(&(3, 0)));
 }
 
 #[test]
@@ -341,9 +343,9 @@ fn a_follower_replaces_a_connection_that_gets_only_rejections() {
     log.borrow_mut().is_other_broker = false;
     log.borrow_mut().epochs.push(0);
     node.world.run_for(Duration::from_secs(1));
-    assert_eq!(log.borrow().asked.last(), Some(&(3, 0)));
+    assert_eq!(log.borrow().requested.last(), Some(&(3, 0)));
     node.world.run_for(Duration::from_secs(7));
-    assert_eq!(log.borrow().asked.last(), Some(&(4, 0)));
+    assert_eq!(log.borrow().requested.last(), Some(&(4, 0)));
 }
 
 #[test]
@@ -354,7 +356,7 @@ fn a_follower_does_not_copy_a_damaged_batch() {
         reaches(&node, &log, (3, 0));
         *log.borrow_mut() = Log { epochs: vec![0; 4], is_damaged: true, ..Log::default() };
         node.world.run_for(Duration::from_secs(3));
-        assert!(log.borrow().asked.iter().all(|place| *place == (3, 0)));
+        assert!(log.borrow().requested.iter().all(|place| *place == (3, 0)));
         assert!(!warnings.take().is_empty());
         log.borrow_mut().is_damaged = false;
         reaches(&node, &log, (4, 0));

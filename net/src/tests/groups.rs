@@ -40,11 +40,11 @@ pub(super) async fn find_coordinator(client: &mut Client, group: &str) {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec![group].into(), ..Default::default() };
     loop {
-        let code = client.ask(ApiKey::FindCoordinator, 4, &request, |cur| {
+        let code = client.call(ApiKey::FindCoordinator, 4, &request, |cur| {
             let response = FindCoordinatorResponse::decode(cur, 4).expect("a response");
             ErrorCode(response.coordinators.first().expect("one group").error_code)
         });
-        match code.await.expect("answered") {
+        match code.await.expect("a response") {
             ErrorCode::NONE => return,
             code => assert_eq!(code, ErrorCode::COORDINATOR_NOT_AVAILABLE),
         }
@@ -81,7 +81,7 @@ pub(super) async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
         }
         client.send(&frames).await.expect("sent");
         for (group, _) in some {
-            let received = client.recv_frame().await.expect("answered");
+            let received = client.recv_frame().await.expect("a response");
             let mut cur = Cursor::new(&received);
             ResponseHeader::decode(&mut cur, ApiKey::OffsetCommit, 8).expect("a header");
             let response = OffsetCommitResponse::decode(&mut cur, 8).expect("a response");
@@ -97,7 +97,7 @@ pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, E
     // Null topics means all topics.
     let group = OffsetFetchRequestGroup { group_id: group, topics: None, ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group].into(), ..Default::default() };
-    let outcome = client.ask(ApiKey::OffsetFetch, 8, &request, |cur| {
+    let outcome = client.call(ApiKey::OffsetFetch, 8, &request, |cur| {
         let response = OffsetFetchResponse::decode(cur, 8).expect("a response");
         let group = response.groups.first().expect("one group");
         let topic = group.topics.first();
@@ -107,13 +107,13 @@ pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, E
             code => Err(code),
         }
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 /// All groups, sorted.
 pub(super) async fn listed(client: &mut Client) -> Result<Vec<String>, ErrorCode> {
     let request = ListGroupsRequest::default();
-    let outcome = client.ask(ApiKey::ListGroups, 4, &request, |cur| {
+    let outcome = client.call(ApiKey::ListGroups, 4, &request, |cur| {
         let response = ListGroupsResponse::decode(cur, 4).expect("a response");
         let mut groups: Vec<_> =
             response.groups.iter().map(|group| group.group_id.to_owned()).collect();
@@ -123,7 +123,7 @@ pub(super) async fn listed(client: &mut Client) -> Result<Vec<String>, ErrorCode
             code => Err(code),
         }
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 #[test]
@@ -292,7 +292,7 @@ async fn commit_without_response(core: &ApiCore, offset: i64) {
     let request =
         CommitRequest { group: "g".into(), generation: -1, offsets, ..CommitRequest::default() };
     let host = core.coordinator.groups.host(0).expect("it serves");
-    let response = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
+    let response = host.call(|shard, now, ticket| shard.commit(now, ticket, &request));
     assert!(response.now_or_never().is_none(), "the other replica does not have it");
     core.rt.sleep(Duration::from_secs(1)).await;
 }
@@ -393,7 +393,7 @@ fn invalid_heartbeats_get_specific_errors() {
                 "SubscribedTopicRegex `a(` is not a valid regular expression: unclosed group.",
             ),
         ] {
-            let outcome = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+            let outcome = client.call(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
                 let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
                 response.error_message.map(str::to_owned)
             });
@@ -412,12 +412,12 @@ fn unknown_groups_get_the_same_responses_as_in_kafka() {
             group_ids: groups.into(),
             ..ConsumerGroupDescribeRequest::default()
         };
-        let codes = client.ask(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
+        let codes = client.call(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
             let response = ConsumerGroupDescribeResponse::decode(cur, 1).expect("a response");
             response.groups.iter().map(|group| ErrorCode(group.error_code)).collect::<Vec<_>>()
         });
         let expected = [ErrorCode::INVALID_GROUP_ID, ErrorCode::GROUP_ID_NOT_FOUND];
-        assert_eq!(codes.await.expect("answered"), expected);
+        assert_eq!(codes.await.expect("a response"), expected);
 
         let request = DescribeGroupsRequest {
             groups: vec!["gone"].into(),
@@ -426,20 +426,20 @@ fn unknown_groups_get_the_same_responses_as_in_kafka() {
         for (version, expected) in
             [(5, (ErrorCode::NONE, true)), (6, (ErrorCode::GROUP_ID_NOT_FOUND, false))]
         {
-            let outcome = client.ask(ApiKey::DescribeGroups, version, &request, |cur| {
+            let outcome = client.call(ApiKey::DescribeGroups, version, &request, |cur| {
                 let response = DescribeGroupsResponse::decode(cur, version).expect("a response");
                 let group = response.groups.first().expect("one group");
                 (ErrorCode(group.error_code), group.authorized_operations != i32::MIN)
             });
-            assert_eq!(outcome.await.expect("answered"), expected, "version {version}");
+            assert_eq!(outcome.await.expect("a response"), expected, "version {version}");
         }
 
         let request = FindCoordinatorRequest { key: "g", ..Default::default() };
-        let text = client.ask(ApiKey::FindCoordinator, 3, &request, |cur| {
+        let text = client.call(ApiKey::FindCoordinator, 3, &request, |cur| {
             let response = FindCoordinatorResponse::decode(cur, 3).expect("a response");
             response.error_message.map(str::to_owned)
         });
-        assert_eq!(text.await.expect("answered").as_deref(), Some("NONE"));
+        assert_eq!(text.await.expect("a response").as_deref(), Some("NONE"));
     });
 }
 

@@ -123,7 +123,7 @@ fn every_row_survives(bodies: fn(&Rt, &Row, i16) -> Vec<Vec<u8>>) {
                     }
                     let question = ApiVersionsRequest::default();
                     let mut other = Client::connect(&rt, addr).await;
-                    let served = other.ask(ApiKey::ApiVersions, 0, &question, |_| ()).await;
+                    let served = other.call(ApiKey::ApiVersions, 0, &question, |_| ()).await;
                     assert!(served.is_some(), "after {} v{version}", row.key.name());
                 }
             });

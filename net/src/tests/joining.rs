@@ -139,7 +139,7 @@ impl Machines {
             let code = |cur: &mut wire::cursor::Cursor<'_>| {
                 RemoveRaftVoterResponse::decode(cur, 0).expect("a response").error_code
             };
-            client.ask(ApiKey::RemoveRaftVoter, 0, &request, code).await
+            client.call(ApiKey::RemoveRaftVoter, 0, &request, code).await
         });
         assert_eq!(removed, Some(Some(0)));
     }
@@ -226,7 +226,7 @@ fn another_brokers_retention_is_not_described_as_a_default_of_the_cluster() {
             ["min.insync.replicas", "log.retention.ms"]
                 .map(|key| found.configs.iter().any(|it| it.name == key))
         };
-        Client::connect(&rt, addr).await.ask(ApiKey::DescribeConfigs, 4, &request, is_listed).await
+        Client::connect(&rt, addr).await.call(ApiKey::DescribeConfigs, 4, &request, is_listed).await
     });
     assert_eq!(is_listed, Some(Some([true, false])));
 }

@@ -86,7 +86,7 @@ impl Brokers {
 
     fn counts(&self) -> Vec<Counts> {
         let cores = self.handles.iter().flat_map(|handle| {
-            let report = handle.admin.ask(true).expect("the node runs");
+            let report = handle.admin.call(true).expect("the node runs");
             assert!(self.world.run_until(Duration::from_secs(60), || !report.is_empty()));
             report.try_recv().expect("it is there").cores
         });
@@ -115,7 +115,7 @@ async fn create(client: &mut Client, partitions: i32, brokers: i32) {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    let code = client.ask(ApiKey::CreateTopics, 7, &request, |cur| {
+    let code = client.call(ApiKey::CreateTopics, 7, &request, |cur| {
         let response = CreateTopicsResponse::decode(cur, 7).expect("a response");
         ErrorCode(response.topics.first().expect("one topic").error_code)
     });
@@ -197,7 +197,7 @@ impl Consumer {
             topics: vec![topic].into(),
             ..FetchRequest::default()
         };
-        let response = self.client.ask(ApiKey::Fetch, 12, &request, |cur| {
+        let response = self.client.call(ApiKey::Fetch, 12, &request, |cur| {
             let response = FetchResponse::decode(cur, 12).expect("a response");
             assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
             let mut received = Vec::new();
@@ -214,7 +214,7 @@ impl Consumer {
             }
             (response.session_id, response.throttle_time_ms, received)
         });
-        let (id, throttled_ms, received) = response.await.expect("answered");
+        let (id, throttled_ms, received) = response.await.expect("a response");
         self.throttled_ms += throttled_ms;
         let advanced = || received.iter().filter(|it| it.has_records);
         advanced().for_each(|it| self.offsets[it.partition as usize] = (it.high_watermark, 0));

@@ -21,12 +21,12 @@ pub(super) async fn metadata(
         allow_auto_topic_creation: true,
         ..MetadataRequest::default()
     };
-    let received = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let received = client.call(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let topic = response.topics.first().expect("one topic");
         (ErrorCode(topic.error_code), topic.topic_id, topic.name.map(str::to_owned))
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 #[test]

@@ -325,11 +325,11 @@ fn create_again(node: &Whole) {
             timeout_ms: 5_000,
             ..DeleteTopicsRequest::default()
         };
-        let deleted = client.ask(ApiKey::DeleteTopics, 6, &request, |cur| {
+        let deleted = client.call(ApiKey::DeleteTopics, 6, &request, |cur| {
             let response = DeleteTopicsResponse::decode(cur, 6).expect("a response");
             ErrorCode(response.responses.first().expect("one topic").error_code)
         });
-        assert_eq!(deleted.await.expect("answered"), ErrorCode::NONE);
+        assert_eq!(deleted.await.expect("a response"), ErrorCode::NONE);
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
         assert_eq!(produce(&mut client, "t", 0, &["x"]).await, (ErrorCode::NONE, 0));
     });
@@ -379,7 +379,7 @@ async fn outcomes(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
 /// Error code and number of partitions of every log directory.
 async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let requested = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
+    let requested = client.call(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
         let outcome = response.results.iter().map(|dir| {
             let partitions = dir.topics.iter().map(|topic| topic.partitions.iter().count()).sum();
@@ -387,34 +387,34 @@ async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
         });
         outcome.collect()
     });
-    requested.await.expect("answered")
+    requested.await.expect("a response")
 }
 
 /// For each partition of `t`, whether its only replica is offline.
 pub(super) async fn offline_partitions(client: &mut Client) -> Vec<bool> {
     let topic = MetadataRequestTopic { name: Some("t"), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
-    let requested = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let requested = client.call(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let partitions = topic.partitions.iter();
         let offline = partitions.map(|it| (it.partition_index, !it.offline_replicas.is_empty()));
         offline.collect::<BTreeMap<_, _>>()
     });
-    let outcome = requested.await.expect("answered");
+    let outcome = requested.await.expect("a response");
     let topics = DescribeTopicPartitionsRequest {
         topics: vec![TopicRequest { name: "t" }].into(),
         response_partition_limit: 100,
         cursor: None,
     };
-    let requested = client.ask(ApiKey::DescribeTopicPartitions, 0, &topics, |cur| {
+    let requested = client.call(ApiKey::DescribeTopicPartitions, 0, &topics, |cur| {
         let response = DescribeTopicPartitionsResponse::decode(cur, 0).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let partitions = topic.partitions.iter();
         let offline = partitions.map(|it| (it.partition_index, !it.offline_replicas.is_empty()));
         offline.collect::<BTreeMap<_, _>>()
     });
-    assert_eq!(requested.await.expect("answered"), outcome);
+    assert_eq!(requested.await.expect("a response"), outcome);
     outcome.into_values().collect()
 }
 

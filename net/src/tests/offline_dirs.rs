@@ -49,7 +49,7 @@ fn append(node: &Whole, topic: &'static str) -> Vec<Option<i64>> {
 
 /// Checks that the node is alive, and counts one directory as offline. Returns why it is not ready.
 fn missing_with_one_offline(node: &Whole) -> Vec<String> {
-    let report = node.ask(true).expect("it runs");
+    let report = node.call(true).expect("it runs");
     assert_eq!(health::missing_for_life(&report), [""; 0]);
     let page = Renderer::new(Limits { topics: 0, lags: 0 }, 0).page(&report, Form::Prometheus);
     assert!(page.contains("\nodradek_partition_log_dirs_offline 1\n"), "{page}");
@@ -142,7 +142,7 @@ fn the_only_voter_fails_its_health_check_when_its_metadata_log_fails() {
             false => node.world.kill_disk(node.node, Path::new("/a")),
         }
         node.world.run_for(Duration::from_secs(35));
-        let missing = health::missing_for_life(&node.ask(false).expect("it runs"));
+        let missing = health::missing_for_life(&node.call(false).expect("it runs"));
         assert!(missing.concat().starts_with("the metadata log has failed"), "{missing:?}");
         let expected: Vec<_> = on_b.iter().map(|on_b| on_b.then_some(1)).collect();
         assert_eq!(append(&node, "t"), expected);

@@ -33,13 +33,13 @@ fn requests_share_what_connections_there_are() {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = endpoint(addr);
         for _ in 0..5 {
-            let response = peers.ask(&to, &GREETING, TIMEOUT).await.expect("answered");
-            let versions = response.read::<ApiVersionsResponse<'_>>().expect("what was asked for");
+            let response = peers.call(&to, &GREETING, TIMEOUT).await.expect("a response");
+            let versions = response.read::<ApiVersionsResponse<'_>>().expect("what was requested");
             assert!(!versions.api_keys.is_empty());
         }
-        let unknown = peers.ask(&to, &VoteRequest::default(), TIMEOUT).await.err();
+        let unknown = peers.call(&to, &VoteRequest::default(), TIMEOUT).await.err();
         assert!(matches!(unknown, Some(PeerError::Protocol { .. })), "{unknown:?}");
-        let requests = (0..40).map(|_| peers.ask(&to, &GREETING, TIMEOUT));
+        let requests = (0..40).map(|_| peers.call(&to, &GREETING, TIMEOUT));
         let responses = futures_util::future::join_all(requests).await;
         assert!(responses.iter().all(Result::is_ok));
         let known = peers.known.borrow();
@@ -58,7 +58,7 @@ fn a_channel_has_several_requests_on_their_way() {
             channel.send_in(version, &GREETING).await.expect("sent");
         }
         for version in [4, 3, 0] {
-            let response = channel.receive().await.expect("answered");
+            let response = channel.receive().await.expect("a response");
             assert_eq!(response.version(), version);
             response.read::<ApiVersionsResponse<'_>>().expect("in this version");
         }
@@ -83,9 +83,9 @@ fn against<F: Future<Output = ()> + 'static>(handle: fn(Rt, Stream) -> F) -> Pee
     let requests = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let began = rt.now();
-        let response = peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await;
+        let response = peers.call(&endpoint(addr), &GREETING, TIMEOUT).await;
         assert!(rt.now().since(began) <= TIMEOUT + Duration::from_millis(1));
-        response.map(drop).expect_err("no answer")
+        response.map(drop).expect_err("no response")
     };
     world.block_on(Duration::from_secs(60), requests).expect("it ends")
 }
@@ -123,7 +123,7 @@ fn a_refused_connection_is_distinguished_from_a_timeout() {
     let rt = world.client_rt();
     let requests = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
-        let send = async || peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
+        let send = async || peers.call(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
         let began = rt.now();
         for _ in 0..4 {
             let error = send().await.expect_err("nobody listens");
@@ -138,11 +138,11 @@ fn a_refused_connection_is_distinguished_from_a_timeout() {
 #[test]
 fn a_silent_address_does_not_hide_the_others() {
     let shell = Shell::start(5, 1, &[]);
-    let (silent, refusing) = (shell.world.add_node(1), shell.world.add_node(1));
+    let (silent, rejecting) = (shell.world.add_node(1), shell.world.add_node(1));
     shell.world.crash(silent, Crash::PowerLoss);
-    let [silent, refusing] = [silent, refusing].map(|node| shell.world.ip(node));
-    shell.world.set_host("broker", &[silent, refusing, shell.addr.ip()]);
-    shell.world.set_host("cut-off", &[silent, refusing]);
+    let [silent, rejecting] = [silent, rejecting].map(|node| shell.world.ip(node));
+    shell.world.set_host("broker", &[silent, rejecting, shell.addr.ip()]);
+    shell.world.set_host("cut-off", &[silent, rejecting]);
     shell.run(Duration::from_secs(600), |rt, addr| async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = |host: &str| Endpoint { host: host.to_owned(), port: addr.port() };

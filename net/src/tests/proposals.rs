@@ -159,20 +159,20 @@ async fn delete(rt: &Rt, addr: SocketAddr, name: &str) -> ErrorCode {
         timeout_ms: 5_000,
         ..DeleteTopicsRequest::default()
     };
-    let code = client.ask(ApiKey::DeleteTopics, 5, &request, |cur| {
+    let code = client.call(ApiKey::DeleteTopics, 5, &request, |cur| {
         let response = DeleteTopicsResponse::decode(cur, 5).expect("a response");
         ErrorCode(response.responses.first().expect("one topic").error_code)
     });
-    code.await.expect("answered")
+    code.await.expect("a response")
 }
 
 async fn producer_id(rt: &Rt, addr: SocketAddr) -> ErrorCode {
     let mut client = Client::connect(rt, addr).await;
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-    let code = client.ask(ApiKey::InitProducerId, 4, &request, |cur| {
+    let code = client.call(ApiKey::InitProducerId, 4, &request, |cur| {
         ErrorCode(InitProducerIdResponse::decode(cur, 4).expect("a response").error_code)
     });
-    code.await.expect("answered")
+    code.await.expect("a response")
 }
 
 fn since(rt: &Rt, start: Instant) -> Duration {
@@ -417,10 +417,10 @@ fn a_topic_that_is_shown_is_there_on_every_core() {
 /// Whether Metadata has any topic.
 async fn shows(client: &mut Client) -> bool {
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    let pending = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let pending = client.call(ApiKey::Metadata, 12, &request, |cur| {
         !MetadataResponse::decode(cur, 12).expect("a response").topics.is_empty()
     });
-    pending.await.expect("answered")
+    pending.await.expect("a response")
 }
 
 /// The error code that ListOffsets returns for each partition of the topic.
@@ -437,12 +437,12 @@ async fn latest(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
         topics: vec![topic].into(),
         ..ListOffsetsRequest::default()
     };
-    let pending = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
+    let pending = client.call(ApiKey::ListOffsets, 7, &request, |cur| {
         let response = ListOffsetsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("the topic");
         topic.partitions.iter().map(|part| ErrorCode(part.error_code)).collect()
     });
-    pending.await.expect("answered")
+    pending.await.expect("a response")
 }
 
 /// The latency of every operation on a slow disk.

@@ -40,13 +40,13 @@ impl Whole {
             let topic =
                 TopicRequest { topic_name: "__cluster_metadata", partitions: vec![part].into() };
             let request = DescribeQuorumRequest { topics: vec![topic].into() };
-            let end = client.ask(ApiKey::DescribeQuorum, 2, &request, |cur| {
+            let end = client.call(ApiKey::DescribeQuorum, 2, &request, |cur| {
                 let response = DescribeQuorumResponse::decode(cur, 2).expect("a response");
                 let topic = response.topics.first().expect("one topic");
                 let part: PartitionData<'_> = topic.partitions.first().expect("one partition");
                 part.high_watermark
             });
-            end.await.expect("answered")
+            end.await.expect("a response")
         })
     }
 
@@ -55,12 +55,12 @@ impl Whole {
         self.run(|rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
             let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-            let leader = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+            let leader = client.call(ApiKey::Metadata, 12, &request, |cur| {
                 let response = MetadataResponse::decode(cur, 12).expect("a response");
                 let topic = response.topics.first().expect("one topic");
                 topic.partitions.first().expect("one partition").leader_id
             });
-            leader.await.expect("answered")
+            leader.await.expect("a response")
         })
     }
 }

@@ -124,7 +124,7 @@ async fn reported_leader(rt: &Rt, addr: SocketAddr) -> Option<usize> {
     drop(stream);
     let mut client = Client::connect(rt, addr).await;
     let request = DescribeClusterRequest { endpoint_type: 2, ..DescribeClusterRequest::default() };
-    let response = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
+    let response = client.call(ApiKey::DescribeCluster, 1, &request, |cur| {
         DescribeClusterResponse::decode(cur, 1).expect("a response").controller_id
     });
     response.await.and_then(|id| usize::try_from(id - 1).ok())

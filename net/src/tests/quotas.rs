@@ -34,7 +34,7 @@ pub(super) async fn limit(
     let ops: List<'_, _> = vec![OpData { key, value, remove: false }].into();
     let entry = EntryData { entity: entity.collect(), ops };
     let request = AlterClientQuotasRequest { entries: vec![entry].into(), validate_only: false };
-    let code = client.ask(ApiKey::AlterClientQuotas, 1, &request, |cur| {
+    let code = client.call(ApiKey::AlterClientQuotas, 1, &request, |cur| {
         let response = AlterClientQuotasResponse::decode(cur, 1).expect("a response");
         response.entries.first().expect("one entity").error_code
     });
@@ -53,12 +53,12 @@ async fn write(client: &mut Client, bytes: usize, acks: i16) -> i32 {
         client.send(&frame(ApiKey::Produce, 9, 0, &request)).await.expect("sent");
         return 0;
     }
-    let outcome = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let outcome = client.call(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         assert_eq!(response.responses.first().expect("t").partition_responses.len(), 1);
         response.throttle_time_ms
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 /// Fetches the whole topic, and returns its size and the throttle time in milliseconds.
@@ -67,7 +67,7 @@ async fn read(client: &mut Client) -> (usize, i32) {
     let part = FetchPartition { partition_max_bytes, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..Default::default() };
     let request = FetchRequest { topics: vec![topic].into(), ..FetchRequest::default() };
-    let outcome = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+    let outcome = client.call(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("t");
         let Some(Records::Inline(bytes)) = topic.partitions.first().expect("0").records else {
@@ -75,14 +75,14 @@ async fn read(client: &mut Client) -> (usize, i32) {
         };
         (bytes.len(), response.throttle_time_ms)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 /// How long the next response takes.
 async fn silence(rt: &Rt, client: &mut Client) -> Duration {
     let requested = rt.now();
     let request = ApiVersionsRequest::default();
-    client.ask(ApiKey::ApiVersions, 2, &request, |_| ()).await.expect("answered");
+    client.call(ApiKey::ApiVersions, 2, &request, |_| ()).await.expect("a response");
     rt.now().since(requested)
 }
 
@@ -203,10 +203,10 @@ fn a_client_over_its_mutation_quota_is_rejected_or_throttled() {
             topics: vec![topic].into(),
             ..CreatePartitionsRequest::default()
         };
-        let outcome = client.ask(ApiKey::CreatePartitions, 3, &request, |cur| {
+        let outcome = client.call(ApiKey::CreatePartitions, 3, &request, |cur| {
             CreatePartitionsResponse::decode(cur, 3).expect("a response").throttle_time_ms
         });
-        assert!(outcome.await.expect("answered") > 10_000);
+        assert!(outcome.await.expect("a response") > 10_000);
     });
 }
 
@@ -218,11 +218,11 @@ async fn create(client: &mut Client, version: i16, name: &str, partitions: i32) 
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    let outcome = client.ask(ApiKey::CreateTopics, version, &request, |cur| {
+    let outcome = client.call(ApiKey::CreateTopics, version, &request, |cur| {
         let response = CreateTopicsResponse::decode(cur, version).expect("a response");
         (response.topics.first().expect("one topic").error_code, response.throttle_time_ms)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 #[test]

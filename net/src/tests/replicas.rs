@@ -110,12 +110,12 @@ pub(super) async fn create_named(
         configs: configs.collect(),
     };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    let made = client.ask(ApiKey::CreateTopics, 7, &request, |cur| {
+    let made = client.call(ApiKey::CreateTopics, 7, &request, |cur| {
         let response = CreateTopicsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("one topic");
         (ErrorCode(topic.error_code), topic.topic_id)
     });
-    let (code, id) = made.await.expect("answered");
+    let (code, id) = made.await.expect("a response");
     assert_eq!(code, ErrorCode::NONE);
     id
 }
@@ -124,13 +124,13 @@ pub(super) async fn create_named(
 pub(super) async fn in_sync(client: &mut Client) -> (Vec<i32>, i32) {
     let topic = MetadataRequestTopic { name: Some("t"), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
-    let found = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let found = client.call(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let partition = topic.partitions.first().expect("one partition");
         (partition.isr_nodes.to_vec(), partition.leader_id)
     });
-    found.await.expect("answered")
+    found.await.expect("a response")
 }
 
 /// The broker that follows.
@@ -179,7 +179,7 @@ impl Replica {
 
     async fn fetch_within(&mut self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchResult {
         let request = self.request(from, last_epoch, wait_ms);
-        let outcome = self.client.ask(ApiKey::Fetch, 17, &request, |cur| {
+        let outcome = self.client.call(ApiKey::Fetch, 17, &request, |cur| {
             let response = FetchResponse::decode(cur, 17).expect("a response");
             let topic = response.responses.first().expect("one topic");
             let data = topic.partitions.first().expect("one partition");
@@ -187,7 +187,7 @@ impl Replica {
             let end = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
             FetchResult(ErrorCode(data.error_code), data.high_watermark, bytes.len(), end)
         });
-        outcome.await.expect("answered")
+        outcome.await.expect("a response")
     }
 }
 
@@ -236,7 +236,7 @@ fn a_record_is_acknowledged_when_the_follower_fetches_the_next() {
         let now = rt.now();
         let FetchResult(_, high_watermark, ..) = replica.fetch(1, 0).await;
         assert_eq!(high_watermark, 1);
-        let (produced, _) = producing.await.expect("answered");
+        let (produced, _) = producing.await.expect("a response");
         assert_eq!(produced, (ErrorCode::NONE, 0));
         assert!(rt.now().since(now) < Duration::from_millis(50), "at once");
     });
@@ -261,7 +261,7 @@ fn what_a_replica_reads_ahead_counts_once_it_is_synced() {
         replica.synced = 1;
         let synced = replica.request(1, 0, 60_000);
         replica.client.send(&frame(ApiKey::Fetch, 17, 2, &synced)).await.expect("sent");
-        let produced = producing.await.expect("answered");
+        let produced = producing.await.expect("a response");
         assert_eq!(produced, (ErrorCode::NONE, 0));
         assert!(
             rt.now().since(now) < Duration::from_millis(50),
@@ -274,12 +274,12 @@ pub(super) async fn delete_before(client: &mut Client, offset: i64, timeout_ms: 
     let part = DeleteRecordsPartition { partition_index: 0, offset };
     let topic = DeleteRecordsTopic { name: "t", partitions: vec![part].into() };
     let request = DeleteRecordsRequest { topics: vec![topic].into(), timeout_ms };
-    let code = client.ask(ApiKey::DeleteRecords, 2, &request, |cur| {
+    let code = client.call(ApiKey::DeleteRecords, 2, &request, |cur| {
         let response = DeleteRecordsResponse::decode(cur, 2).expect("a response");
         let topic = response.topics.first().expect("one topic");
         ErrorCode(topic.partitions.first().expect("one partition").error_code)
     });
-    code.await.expect("answered")
+    code.await.expect("a response")
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn records_are_deleted_when_the_replica_has_deleted_them_too() {
         });
         replica.fetch_within(0, -1, 5_000).await;
         replica.fetch(1, 0).await;
-        let (produced, mut client) = producing.await.expect("answered");
+        let (produced, mut client) = producing.await.expect("a response");
         assert_eq!(produced, (ErrorCode::NONE, 0));
         assert_eq!(delete_before(&mut client, 1, 500).await, ErrorCode::REQUEST_TIMED_OUT);
         replica.log_start = 1;
@@ -368,7 +368,7 @@ fn a_replica_that_lags_leaves_and_comes_back() {
         replica.fetch(1, 0).await;
         rt.sleep(Duration::from_millis(100)).await;
         assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1));
-        assert_eq!(late.await.expect("answered"), (ErrorCode::NONE, 0));
+        assert_eq!(late.await.expect("a response"), (ErrorCode::NONE, 0));
     });
 }
 
@@ -439,7 +439,8 @@ fn the_latest_offset_is_returned_once_it_cannot_decrease() {
                 from_followers: false,
                 timeout: std::time::Duration::ZERO,
             };
-            let found = core.call(core.id(), ListOffsets(vec![requested])).await.expect("answered");
+            let found =
+                core.call(core.id(), ListOffsets(vec![requested])).await.expect("a response");
             found[0].map(|found| found.expect("there is an end").offset)
         };
         lead(1);
@@ -470,7 +471,7 @@ pub(super) async fn reassign(client: &mut Client, brokers: &[i32]) {
         topics: vec![topic].into(),
         ..Default::default()
     };
-    let code = client.ask(ApiKey::AlterPartitionReassignments, 0, &request, |cur| {
+    let code = client.call(ApiKey::AlterPartitionReassignments, 0, &request, |cur| {
         let response = AlterPartitionReassignmentsResponse::decode(cur, 0).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let partition = topic.partitions.first().expect("one partition");
@@ -521,7 +522,7 @@ async fn reserve_the_cluster(client: &mut Client, principal: &str) {
         permission_type: 3,
     };
     let request = CreateAclsRequest { creations: vec![entry].into() };
-    let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+    let code = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
         let response = CreateAclsResponse::decode(cur, 3).expect("a response");
         ErrorCode(response.results.first().expect("one entry").error_code)
     });
@@ -549,7 +550,7 @@ fn who_may_only_read_is_no_replica() {
 fn a_node_that_has_closed_its_logs_opens_no_new_ones() {
     let mut node = Whole::new(4, 1, &[]);
     let open = node.probe(|core| async move {
-        let failures = core.call(core.id(), ClosePartitions).await.expect("answered");
+        let failures = core.call(core.id(), ClosePartitions).await.expect("a response");
         assert!(failures.is_empty(), "{failures:?}");
         core.rt.sleep(Duration::from_secs(2)).await;
         (core.image().topics().len(), core.partitions.all_open().len())

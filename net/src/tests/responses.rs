@@ -37,12 +37,12 @@ async fn list_offsets(
     let topic = ListOffsetsTopic { name: "t", partitions: requested.collect() };
     let request =
         ListOffsetsRequest { replica_id: -1, topics: vec![topic].into(), ..Default::default() };
-    let received = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
+    let received = client.call(ApiKey::ListOffsets, 7, &request, |cur| {
         let response = ListOffsetsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("one topic");
         topic.partitions.iter().map(|it| (ErrorCode(it.error_code), it.offset)).collect()
     });
-    received.await.expect("answered")
+    received.await.expect("a response")
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_producer_that_goes_on_names_its_id_and_its_epoch() {
                 producer_epoch,
                 ..Default::default()
             };
-            let code = client.ask(ApiKey::InitProducerId, 4, &request, |cur| {
+            let code = client.call(ApiKey::InitProducerId, 4, &request, |cur| {
                 let response = InitProducerIdResponse::decode(cur, 4).expect("a response");
                 ErrorCode(response.error_code)
             });
@@ -109,7 +109,7 @@ fn kraft_version_is_reported_with_the_other_features() {
             client_software_version: "1",
             ..Default::default()
         };
-        let level = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
+        let level = client.call(ApiKey::ApiVersions, 4, &request, |cur| {
             let response = ApiVersionsResponse::decode(cur, 4).expect("a response");
             let mut levels = response.finalized_features.iter();
             levels.find(|it| it.name == "kraft.version").map(|it| it.max_version_level)
@@ -141,7 +141,7 @@ fn an_administrators_client_may_write_to_internal_topics() {
             let header = RequestHeader { api, api_version, correlation_id: 1, client_id };
             let frame = header.frame(&request).expect("of this version").into_bytes();
             client.send(&frame).await.expect("sent");
-            let received = client.recv_frame().await.expect("answered");
+            let received = client.recv_frame().await.expect("a response");
             // Skip the header: correlation id and tagged fields.
             let mut cur = wire::cursor::Cursor::new(&received[5..]);
             let response = ProduceResponse::decode(&mut cur, 9).expect("a response");
@@ -203,7 +203,7 @@ fn a_produce_to_another_brokers_partition_returns_the_leader() {
         let records = batch(&["a"]);
         for (version, expected) in [(9, None), (10, Some(())), (13, Some(()))] {
             let request = request("t", topic_id, &records);
-            let received = client.ask(ApiKey::Produce, version, &request, |cur| {
+            let received = client.call(ApiKey::Produce, version, &request, |cur| {
                 let response = ProduceResponse::decode(cur, version).expect("a response");
                 let topic = response.responses.first().expect("one topic");
                 let partition = topic.partition_responses.first().expect("one partition");

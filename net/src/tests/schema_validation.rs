@@ -30,7 +30,7 @@ const NINE: &str = "\0\0\0\0\x09";
 async fn call(rt: &Rt, client: &mut Client, method: &str, target: &str, body: &str) -> String {
     let request = SchemaRegistryRequest { method, target, body: body.as_bytes() };
     loop {
-        let response = client.ask(ApiKey::SchemaRegistry, 0, &request, |cur| {
+        let response = client.call(ApiKey::SchemaRegistry, 0, &request, |cur| {
             let response = SchemaRegistryResponse::decode(cur, 0).expect("a response");
             (response.status, String::from_utf8_lossy(response.body).into_owned())
         });
@@ -76,7 +76,7 @@ fn request(index: i32, batch: &[u8], acks: i16) -> ProduceRequest<'_> {
 /// The index and message of the one record for which `t-0` rejects the batch.
 async fn record_error(client: &mut Client, batch: &[u8]) -> (i32, String) {
     let request = request(0, batch, -1);
-    let error = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let error = client.call(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let partition = topic.partition_responses.first().expect("one partition");

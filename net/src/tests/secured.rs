@@ -94,7 +94,7 @@ pub(super) fn replicating_pair(world: &World) -> [NodeId; 2] {
         };
         let topics = [topic];
         let request = CreateTopicsRequest { topics: (&topics).into(), ..Default::default() };
-        let made = client.ask(ApiKey::CreateTopics, 5, &request, |cur| {
+        let made = client.call(ApiKey::CreateTopics, 5, &request, |cur| {
             let response = CreateTopicsResponse::decode(cur, 5).expect("a response");
             response.topics.first().expect("one topic").error_code
         });

@@ -33,7 +33,7 @@ pub(super) async fn send(
 
 pub(super) async fn new_producer(client: &mut Client) -> i64 {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-    let id = client.ask(ApiKey::InitProducerId, 4, &request, |cur| {
+    let id = client.call(ApiKey::InitProducerId, 4, &request, |cur| {
         InitProducerIdResponse::decode(cur, 4).expect("a response").producer_id
     });
     id.await.expect("a response")
@@ -83,7 +83,7 @@ fn a_batch_behind_a_rejected_one_is_not_out_of_order() {
         let few = (ErrorCode::NOT_ENOUGH_REPLICAS, -1);
         assert_eq!(send(&mut client, 7, 2).await, few);
         replica.fetch(2, 0).await;
-        assert_eq!(first.await.expect("answered"), (ErrorCode::NONE, 0));
+        assert_eq!(first.await.expect("a response"), (ErrorCode::NONE, 0));
         assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1));
         assert_eq!(send(&mut client, 7, 4).await, few);
         rt.sleep(Duration::from_secs(5)).await;

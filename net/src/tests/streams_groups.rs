@@ -59,7 +59,7 @@ async fn beat(
     version: i16,
     request: &StreamsGroupHeartbeatRequest<'_>,
 ) -> Result<(Vec<(i8, String)>, usize), ErrorCode> {
-    let outcome = client.ask(ApiKey::StreamsGroupHeartbeat, version, request, |cur| {
+    let outcome = client.call(ApiKey::StreamsGroupHeartbeat, version, request, |cur| {
         let response = StreamsGroupHeartbeatResponse::decode(cur, version).expect("a response");
         let statuses = response.status.iter().flatten();
         let statuses = statuses.map(|it| (it.status_code, it.status_detail.to_owned())).collect();
@@ -69,7 +69,7 @@ async fn beat(
             code => Err(code),
         }
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 /// Joins, and joins again when the broker has had time to create the changelog.
@@ -90,7 +90,7 @@ async fn beat_twice(
 async fn describe(client: &mut Client, group: &str) -> Result<(String, i32), ErrorCode> {
     let request =
         StreamsGroupDescribeRequest { group_ids: vec![group].into(), ..Default::default() };
-    let outcome = client.ask(ApiKey::StreamsGroupDescribe, 1, &request, |cur| {
+    let outcome = client.call(ApiKey::StreamsGroupDescribe, 1, &request, |cur| {
         let response = StreamsGroupDescribeResponse::decode(cur, 1).expect("a response");
         let group = response.groups.first().expect("one group");
         let Some(topology) = group.topology else { return Err(ErrorCode(group.error_code)) };
@@ -98,7 +98,7 @@ async fn describe(client: &mut Client, group: &str) -> Result<(String, i32), Err
         let changelog = only.state_changelog_topics.first().expect("one changelog");
         Ok((group.group_state.to_owned(), changelog.partitions))
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_member_needs_permissions_for_the_topics_of_its_topology() {
             permission_type: 3,
         });
         let request = CreateAclsRequest { creations: (&acls).into() };
-        let failed = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+        let failed = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
             let response = CreateAclsResponse::decode(cur, 3).expect("a response");
             response.results.iter().filter(|result| result.error_code != 0).count()
         });
@@ -214,7 +214,7 @@ async fn register_older_broker(rt: &Rt, controller: SocketAddr, cluster_id: &str
         ..BrokerRegistrationRequest::default()
     };
     let mut client = Client::connect(rt, controller).await;
-    let epoch = client.ask(ApiKey::BrokerRegistration, 4, &request, |cur| {
+    let epoch = client.call(ApiKey::BrokerRegistration, 4, &request, |cur| {
         let response = BrokerRegistrationResponse::decode(cur, 4).expect("a response");
         assert_eq!(response.error_code, 0);
         response.broker_epoch

@@ -29,7 +29,7 @@ async fn get(
     client_instance_id: Uuid,
 ) -> Result<(PushTelemetryRequest<'static>, String), ErrorCode> {
     let request = GetTelemetrySubscriptionsRequest { client_instance_id };
-    let response = client.ask(ApiKey::GetTelemetrySubscriptions, 0, &request, |cur| {
+    let response = client.call(ApiKey::GetTelemetrySubscriptions, 0, &request, |cur| {
         let it = GetTelemetrySubscriptionsResponse::decode(cur, 0).expect("valid");
         let push = PushTelemetryRequest {
             client_instance_id: it.client_instance_id,
@@ -44,7 +44,7 @@ async fn get(
 }
 
 async fn push(client: &mut Client, request: &PushTelemetryRequest<'_>) -> ErrorCode {
-    let response = client.ask(ApiKey::PushTelemetry, 0, request, |cur| {
+    let response = client.call(ApiKey::PushTelemetry, 0, request, |cur| {
         ErrorCode(PushTelemetryResponse::decode(cur, 0).expect("valid").error_code)
     });
     response.await.expect("a response")
@@ -63,7 +63,7 @@ async fn subscribe(client: &mut Client, keys: &[(&str, &str)]) {
     }];
     let request =
         IncrementalAlterConfigsRequest { resources: (&resources).into(), validate_only: false };
-    let response = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let response = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("valid");
         response.responses.first().expect("one resource").error_code
     });
@@ -71,7 +71,7 @@ async fn subscribe(client: &mut Client, keys: &[(&str, &str)]) {
 }
 
 fn series(node: &Whole) -> usize {
-    let report = node.ask(true).expect("a report");
+    let report = node.call(true).expect("a report");
     let page = Renderer::new(Limits { topics: 0, lags: 0 }, 0).page(&report, Form::Prometheus);
     let is_ours = |line: &&str| line.starts_with("kafka_client_app_x{") && line.ends_with("} 7.0");
     page.lines().filter(is_ours).count()

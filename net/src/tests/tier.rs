@@ -95,7 +95,7 @@ fn manage(node: &Whole, request: ManageTierRequest) -> ManageTierResponse {
     with_client(node, async move |client| {
         loop {
             let read = |cur: &mut Cursor<'_>| ManageTierResponse::decode(cur, 0).expect("valid");
-            let response = client.ask(ApiKey::ManageTier, 0, &request, read).await;
+            let response = client.call(ApiKey::ManageTier, 0, &request, read).await;
             if let Some(done) = Some(response.expect("a response")).filter(|it| it.is_done) {
                 return done;
             }
@@ -124,7 +124,7 @@ fn the_objects_of_a_deleted_topic_stay_for_a_day_unless_they_are_purged() {
     with_client(&node, async |client| {
         let topic_names = vec!["kept", "purged"].into();
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 1_000, ..Default::default() };
-        client.ask(ApiKey::DeleteTopics, 5, &request, |_| ()).await.expect("a response");
+        client.call(ApiKey::DeleteTopics, 5, &request, |_| ()).await.expect("a response");
     });
     wait(&node, 30);
     let listed = |node: &Whole| -> Vec<_> {
@@ -273,7 +273,7 @@ fn a_restore_from_a_copied_bucket_prefers_the_successor_of_a_deleted_topic() {
     with_client(&old, async |client| {
         let topic_names = vec!["t"].into();
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 1_000, ..Default::default() };
-        client.ask(ApiKey::DeleteTopics, 5, &request, |_| ()).await.expect("a response");
+        client.call(ApiKey::DeleteTopics, 5, &request, |_| ()).await.expect("a response");
     });
     create(&old, "t", NO_LOCAL);
     fill(&old, "t", 4, 0);

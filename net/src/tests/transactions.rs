@@ -30,7 +30,7 @@ pub(super) async fn init(client: &mut Client, id: &str) -> Producer {
         coordinator_keys: vec![id].into(),
         ..FindCoordinatorRequest::default()
     };
-    let found = client.ask(ApiKey::FindCoordinator, 4, &coordinator, |cur| {
+    let found = client.call(ApiKey::FindCoordinator, 4, &coordinator, |cur| {
         let response = FindCoordinatorResponse::decode(cur, 4).expect("a response");
         ErrorCode(response.coordinators.first().expect("one id").error_code)
     });
@@ -41,12 +41,12 @@ pub(super) async fn init(client: &mut Client, id: &str) -> Producer {
         ..InitProducerIdRequest::default()
     };
     loop {
-        let outcome = client.ask(ApiKey::InitProducerId, 5, &request, |cur| {
+        let outcome = client.call(ApiKey::InitProducerId, 5, &request, |cur| {
             let outcome = InitProducerIdResponse::decode(cur, 5).expect("a response");
             let producer = Producer { id: outcome.producer_id, epoch: outcome.producer_epoch };
             (ErrorCode(outcome.error_code), producer)
         });
-        match outcome.await.expect("answered") {
+        match outcome.await.expect("a response") {
             (ErrorCode::NONE, producer) => return producer,
             (code, _) => assert!(
                 [ErrorCode::CONCURRENT_TRANSACTIONS, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS]
@@ -95,12 +95,12 @@ pub(super) async fn produce(
     let topic = TopicProduceData { name: "t", partition_data, ..TopicProduceData::default() };
     let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
     let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id };
-    let outcome = client.ask(ApiKey::Produce, version, &request, |cur| {
+    let outcome = client.call(ApiKey::Produce, version, &request, |cur| {
         let response = ProduceResponse::decode(cur, version).expect("a response");
         let topic = response.responses.first().expect("one topic");
         topic.partition_responses.iter().map(|it| ErrorCode(it.error_code)).collect()
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 fn ending(id: &str, producer: Producer, committed: bool) -> EndTxnRequest<'_> {
@@ -120,12 +120,12 @@ pub(super) async fn end(
     committed: bool,
 ) -> (ErrorCode, Producer) {
     let request = ending(id, producer, committed);
-    let outcome = client.ask(ApiKey::EndTxn, version, &request, |cur| {
+    let outcome = client.call(ApiKey::EndTxn, version, &request, |cur| {
         let outcome = EndTxnResponse::decode(cur, version).expect("a response");
         let producer = Producer { id: outcome.producer_id, epoch: outcome.producer_epoch };
         (ErrorCode(outcome.error_code), producer)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 async fn add(client: &mut Client, id: &str, producer: Producer, partition: i32) -> ErrorCode {
@@ -137,12 +137,12 @@ async fn add(client: &mut Client, id: &str, producer: Producer, partition: i32) 
         v3_and_below_topics: vec![topic].into(),
         ..AddPartitionsToTxnRequest::default()
     };
-    let outcome = client.ask(ApiKey::AddPartitionsToTxn, 3, &request, |cur| {
+    let outcome = client.call(ApiKey::AddPartitionsToTxn, 3, &request, |cur| {
         let response = AddPartitionsToTxnResponse::decode(cur, 3).expect("a response");
         let topic = response.results_by_topic_v3_and_below.first().expect("one topic");
         ErrorCode(topic.results_by_partition.first().expect("one partition").partition_error_code)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 /// The last stable offset of a partition of `t`, the high watermark, and aborted transactions before it.
@@ -165,14 +165,14 @@ pub(super) async fn stable_from(
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..FetchTopic::default() };
     let topics = vec![topic].into();
     let request = FetchRequest { isolation_level: 1, topics, ..FetchRequest::default() };
-    let outcome = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+    let outcome = client.call(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let data = topic.partitions.first().expect("one partition");
         let aborted = data.aborted_transactions.as_ref().map_or(0, |aborted| aborted.len());
         (data.last_stable_offset, data.high_watermark, aborted)
     });
-    outcome.await.expect("answered")
+    outcome.await.expect("a response")
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn the_batches_decide_whether_the_transactional_id_is_authorized() {
             permission_type: 3,
         };
         let request = CreateAclsRequest { creations: vec![only_alice_writes].into() };
-        let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+        let code = client.call(ApiKey::CreateAcls, 3, &request, |cur| {
             let response = CreateAclsResponse::decode(cur, 3).expect("a response");
             ErrorCode(response.results.first().expect("one entry").error_code)
         });

@@ -59,14 +59,14 @@ pub enum ClientError {
     UnknownApi(i16),
     /// The broker rejected the ApiVersions request.
     #[error("ApiVersions: {}", .0.name())]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The response belongs to another request.
-    #[error("the response has correlation id {answered}, but {asked} was expected")]
+    #[error("the response has correlation id {responded}, but {requested} was expected")]
     CorrelationMismatch {
         /// The correlation id of the response.
-        answered: i32,
+        responded: i32,
         /// Correlation id of the request.
-        asked: i32,
+        requested: i32,
     },
     /// A response's length prefix is negative or over the limit.
     #[error("the broker announced a response of {announced} bytes; the limit is {max}")]
@@ -124,14 +124,14 @@ impl Client {
     }
 
     /// Stores the broker's versions from its ApiVersions response.
-    pub fn learn(&mut self, answer: &ApiVersionsResponse<'_>) -> Result<(), ClientError> {
-        if answer.error_code != ErrorCode::NONE.0 {
-            return Err(ClientError::Refused(ErrorCode(answer.error_code)));
+    pub fn learn(&mut self, response: &ApiVersionsResponse<'_>) -> Result<(), ClientError> {
+        if response.error_code != ErrorCode::NONE.0 {
+            return Err(ClientError::Rejected(ErrorCode(response.error_code)));
         }
-        let keys = answer.api_keys.iter();
+        let keys = response.api_keys.iter();
         let versions = keys.map(|key| (key.api_key, (key.min_version, key.max_version)));
         let is_announced = |api: &&ApiKey| {
-            api.capability().is_some_and(|name| answer.capabilities.iter().any(|it| it == name))
+            api.capability().is_some_and(|name| response.capabilities.iter().any(|it| it == name))
         };
         // Odradek's own APIs grow by tagged fields, so they have only one version.
         let own = ApiKey::ALL.iter().filter(is_announced).map(|api| (api.key(), (0, 0)));
@@ -188,8 +188,8 @@ impl Sent {
         let mut cur = Cursor::new(frame);
         let header = ResponseHeader::decode(&mut cur, self.api, self.version)?;
         if header.correlation_id != self.correlation_id {
-            let (answered, asked) = (header.correlation_id, self.correlation_id);
-            return Err(ClientError::CorrelationMismatch { answered, asked });
+            let (responded, requested) = (header.correlation_id, self.correlation_id);
+            return Err(ClientError::CorrelationMismatch { responded, requested });
         }
         Ok(cur)
     }
@@ -213,13 +213,13 @@ mod tests {
 
     fn serving(key: i16, min_version: i16, max_version: i16) -> Client {
         let keys = [ApiVersion { api_key: key, min_version, max_version }];
-        let answer = ApiVersionsResponse { api_keys: (&keys).into(), ..Default::default() };
+        let response = ApiVersionsResponse { api_keys: (&keys).into(), ..Default::default() };
         let mut client = Client::new("me");
-        client.learn(&answer).expect("no error code");
+        client.learn(&response).expect("no error code");
         client
     }
 
-    fn answer(correlation_id: i32, version: i16) -> Vec<u8> {
+    fn response(correlation_id: i32, version: i16) -> Vec<u8> {
         let mut w = Writer::new();
         ResponseHeader { correlation_id }.encode(&mut w, ApiKey::Heartbeat, version);
         HeartbeatResponse { error_code: 27, ..Default::default() }
@@ -234,19 +234,20 @@ mod tests {
         let (frame, sent) = client.request(&HeartbeatRequest::default()).expect("it is served");
         assert_eq!((sent.version(), frame.get(4..8)), (3, Some(&[0, 12, 0, 3][..])));
         let response: HeartbeatResponse = {
-            let bytes = answer(1, 3);
-            sent.read(&bytes).expect("the answer to this request")
+            let bytes = received(1, 3);
+            sent.read(&bytes).expect("the response to this request")
         };
         assert_eq!(response.error_code, 27);
-        let other = sent.read::<HeartbeatResponse>(&answer(2, 3));
-        assert_eq!(other, Err(ClientError::CorrelationMismatch { answered: 2, asked: 1 }));
+        let other = sent.read::<HeartbeatResponse>(&received(2, 3));
+        assert_eq!(other, Err(ClientError::CorrelationMismatch { responded: 2, requested: 1 }));
     }
 
     #[test]
     fn what_is_not_served_is_not_sent() {
-        let ask = |mut client: Client| client.request(&HeartbeatRequest::default()).map(|_| ());
-        assert_eq!(ask(serving(3, 0, 9)), Err(ClientError::NotServed("HeartbeatRequest")));
-        let error = ask(serving(12, 7, 9)).expect_err("no version in common");
+        let send_request =
+            |mut client: Client| client.request(&HeartbeatRequest::default()).map(|_| ());
+        assert_eq!(send_request(serving(3, 0, 9)), Err(ClientError::NotServed("HeartbeatRequest")));
+        let error = send_request(serving(12, 7, 9)).expect_err("no version in common");
         assert!(error.to_string().contains("7 to 9, this program in 0 to 4"), "{error}");
     }
 

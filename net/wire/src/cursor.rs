@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_below_null_are_refused() {
+    fn lengths_below_null_are_rejected() {
         assert_eq!(Cursor::new(&[0xff, 0xff]).len16(), Ok(None));
         assert_eq!(Cursor::new(&[0xff, 0xfe]).len16(), Err(DecodeFault::NegativeLength(-2).into()));
         assert_eq!(

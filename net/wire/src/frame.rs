@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_lengths_are_refused_before_their_bytes_come() {
+    fn bad_lengths_are_rejected_before_their_bytes_come() {
         assert_eq!(next(b"\xff\xff\xff\xff", 9), Err(FrameError::Negative(-1)));
         assert_eq!(next(b"\0\0\0\x0a", 9), Err(FrameError::TooLarge { len: 10, limit: 9 }));
     }

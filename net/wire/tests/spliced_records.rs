@@ -73,7 +73,7 @@ fn spliced_and_inline_are_the_same_bytes() {
 }
 
 #[test]
-fn a_version_without_leader_hints_refuses_them() {
+fn a_version_without_leader_hints_rejects_them() {
     let partition = PartitionData {
         current_leader: LeaderIdAndEpoch { leader_id: 7, leader_epoch: 8 },
         ..PartitionData::default()

@@ -12,8 +12,8 @@
 //! broker. Its CPU time is a useful baseline, but its rate is not a limit: real brokers have been
 //! faster.
 
-mod answering;
 mod keeping;
+mod responding;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -38,8 +38,8 @@ use crate::load::{Errors, Shared, share};
 use crate::measure::{Percentiles, Series, Window};
 use crate::units::digits;
 use crate::workload::Produce;
-use answering::{Answered, Caller, VERSION, answer, answer_all};
 use keeping::{Keeper, LOG_BYTES, Way};
+use responding::{Caller, Served, VERSION, respond_to_all, response};
 
 /// A pattern of requests to measure, sent in a closed loop: each response triggers the next request.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,11 +110,11 @@ impl Exchange {
     }
 
     fn measure_all(&self, threads: usize, kept: Option<Kept<'_>>, span: Duration) -> Result<Limit> {
-        let most = thread::available_parallelism()?.get().min(ANSWERING_MAX);
+        let most = thread::available_parallelism()?.get().min(RESPONDING_MAX);
         let span = span / (most as u32 + 1);
         let mut best = self.measure_together(threads, kept, span)?;
-        for answering in 1..=most {
-            best = better(best, self.measure_with(answering, threads, kept, span)?);
+        for responding in 1..=most {
+            best = better(best, self.measure_with(responding, threads, kept, span)?);
         }
         Ok(best)
     }
@@ -142,13 +142,13 @@ impl Exchange {
     /// until it has a response.
     fn measure_with(
         &self,
-        answering: usize,
+        responding: usize,
         threads: usize,
         kept: Option<Kept<'_>>,
         mut span: Duration,
     ) -> Result<Limit> {
         loop {
-            let limit = self.measure_once(answering, threads, kept, span)?;
+            let limit = self.measure_once(responding, threads, kept, span)?;
             if limit.per_s > 0.0 {
                 return Ok(limit);
             }
@@ -159,24 +159,24 @@ impl Exchange {
 
     fn measure_once(
         &self,
-        answering: usize,
+        responding: usize,
         threads: usize,
         kept: Option<Kept<'_>>,
         span: Duration,
     ) -> Result<Limit> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let (parts, streams) = self.parts(&listener, threads)?;
-        let answer = answer(self.load.partitions_per_request as usize)?;
-        let mut callers: Vec<Vec<Caller>> = (0..answering).map(|_| Vec::new()).collect();
+        let response = response(self.load.partitions_per_request as usize)?;
+        let mut callers: Vec<Vec<Caller>> = (0..responding).map(|_| Vec::new()).collect();
         for (number, stream) in streams.into_iter().enumerate() {
-            callers[number % answering].push(Caller::new(stream));
+            callers[number % responding].push(Caller::new(stream));
         }
-        let mut keepers = self.keepers(answering, kept)?.into_iter();
-        let answering: Vec<_> = callers
+        let mut keepers = self.keepers(responding, kept)?.into_iter();
+        let responding: Vec<_> = callers
             .into_iter()
             .map(|callers| {
-                let (answer, keeper) = (answer.clone(), keepers.next());
-                thread::spawn(move || answer_all(callers, &answer, keeper))
+                let (response, keeper) = (response.clone(), keepers.next());
+                thread::spawn(move || respond_to_all(callers, &response, keeper))
             })
             .collect();
         let (sender, receiver) = mpsc::channel();
@@ -192,17 +192,17 @@ impl Exchange {
         receiver.iter().try_for_each(|interval| series.add(interval))?;
         let outcomes = threads.join();
         // Check the responding threads' results first: if one failed, the load saw only a closed connection.
-        let mut all = Answered::default();
-        for thread in answering {
+        let mut all = Served::default();
+        for thread in responding {
             let one = thread.join().map_err(|_| anyhow!("a responding thread panicked"))??;
-            all = Answered { requests: all.requests + one.requests, cpu_s: all.cpu_s + one.cpu_s };
+            all = Served { requests: all.requests + one.requests, cpu_s: all.cpu_s + one.cpu_s };
         }
         for outcome in outcomes? {
             for (_, Errors(errors)) in outcome.errors {
                 ensure!(errors.is_empty(), "the load had errors: {errors:?}");
             }
-            let unanswered: u64 = outcome.unanswered.iter().map(|(_, count)| count).sum();
-            ensure!(unanswered == 0, "{unanswered} requests had no response in time");
+            let outstanding: u64 = outcome.outstanding.iter().map(|(_, count)| count).sum();
+            ensure!(outstanding == 0, "{outstanding} requests had no response in time");
         }
         let (counts, latency) = series.total()?;
         let per_s = counts.requests as f64 / span.as_secs_f64();
@@ -216,10 +216,10 @@ impl Exchange {
     }
 
     /// A disk writer with its own log for each responding thread; empty if requests are not made durable.
-    fn keepers(&self, answering: usize, kept: Option<Kept<'_>>) -> Result<Vec<Keeper>> {
+    fn keepers(&self, responding: usize, kept: Option<Kept<'_>>) -> Result<Vec<Keeper>> {
         let Some(Kept { ring, is_direct, at_a_time }) = kept else { return Ok(Vec::new()) };
         let request = self.bytes + self.load.partitions_per_request as usize * HEAD_BYTES_MAX;
-        let (most, part) = (self.requests() * request, FILE_BYTES / answering);
+        let (most, part) = (self.requests() * request, FILE_BYTES / responding);
         let keeper = |number| {
             let log = ring.path.with_extension(format!("log-{number}"));
             let way = match is_direct {
@@ -228,7 +228,7 @@ impl Exchange {
             };
             Keeper::new(way, at_a_time, TestFile::create_log(&log, LOG_BYTES)?, most)
         };
-        (0..answering).map(keeper).collect()
+        (0..responding).map(keeper).collect()
     }
 
     /// The load's parts for each thread, and the server ends of their connections.
@@ -283,7 +283,7 @@ impl fmt::Display for Exchange {
 }
 
 /// The maximum number of responding threads, like the cores of a broker on a small machine.
-const ANSWERING_MAX: usize = 2;
+const RESPONDING_MAX: usize = 2;
 const SPAN_MAX: Duration = Duration::from_secs(5);
 /// An upper bound on a request's overhead per partition, beyond its records.
 const HEAD_BYTES_MAX: usize = 1024;

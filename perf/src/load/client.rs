@@ -17,7 +17,7 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 
 use super::arrivals::Arrivals;
-use super::produce::read_answer;
+use super::produce::read_response;
 use super::template::{FIRST_BY_ID, Noise};
 use super::{Books, Cx, Load};
 use crate::batch::{BatchBuilder, Identity};
@@ -286,17 +286,17 @@ impl Load for Client {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         number: usize,
         _flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()> {
         let closed = self.producers[number].sent.pop_front().expect("sent before its response");
         let mut code = 0;
-        read_answer(answer, self.plan.version, |_, error| code = error)?;
+        read_response(response, self.plan.version, |_, error| code = error)?;
         let records = closed.intended.len() as u64;
         if code == 0 {
             cx.recorder.count(now, 1, records, closed.stored);
@@ -326,7 +326,7 @@ impl Load for Client {
         cx.shared.producing.fetch_sub(1, Ordering::Release);
     }
 
-    fn unanswered(&mut self, number: usize, _flight: Flight) {
+    fn on_no_response(&mut self, number: usize, _flight: Flight) {
         if let Some(closed) = self.producers[number].sent.pop_front() {
             self.fail(number, &closed);
         }

@@ -73,7 +73,7 @@ pub(crate) struct Fetch {
     /// For throttled readers: the fetches that are paused, ordered by when they resume.
     resting: VecDeque<(u64, usize)>,
     /// The number of responses so far, and the results of those that were checked.
-    answers: u64,
+    responses: u64,
     tally: Tally,
 }
 
@@ -92,7 +92,7 @@ impl Fetch {
                 }
             }
         }
-        Self { plan, slots, resting: VecDeque::new(), answers: 0, tally: Tally::default() }
+        Self { plan, slots, resting: VecDeque::new(), responses: 0, tally: Tally::default() }
     }
 
     fn send(&mut self, cx: &mut Cx<'_>, number: usize, now: u64) {
@@ -201,31 +201,31 @@ impl Load for Fetch {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         _link: usize,
         flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()> {
         let number = flight.tag as usize;
         let group = &mut self.slots[number].groups[flight.sequence as usize];
-        let mut cursor = Cursor::new(answer);
+        let mut cursor = Cursor::new(response);
         ResponseHeader::decode(&mut cursor, FetchRequest::API, self.plan.version)?;
-        let answer: FetchResponse<'_> =
+        let response: FetchResponse<'_> =
             schema::decode(&mut cursor, self.plan.version).context("Fetch")?;
         let code = match &mut group.session {
-            Some(session) => session.responded(answer.error_code, answer.session_id),
-            None => answer.error_code,
+            Some(session) => session.responded(response.error_code, response.session_id),
+            None => response.error_code,
         };
         check(code, "Fetch")?;
         // An end-to-end load checks every response anyway, so it needs no samples.
-        let sampled = !self.plan.spec.end_to_end && self.answers.is_multiple_of(SAMPLED_ONE_IN);
+        let sampled = !self.plan.spec.end_to_end && self.responses.is_multiple_of(SAMPLED_ONE_IN);
         let mut sample = sampled.then(|| Checker::starting_anywhere(self.plan.run));
-        self.answers += 1;
+        self.responses += 1;
         let (mut bytes, mut records, mut expected) = (0, 0, 0);
-        for topic in &answer.responses {
+        for topic in &response.responses {
             for part in &topic.partitions {
                 let index = part.partition_index.cast_unsigned();
                 let count = group.places.len();
@@ -272,7 +272,7 @@ impl Load for Fetch {
 
     fn through(&mut self, _: &Cx<'_>) {}
 
-    fn unanswered(&mut self, _: usize, _: Flight) {}
+    fn on_no_response(&mut self, _: usize, _: Flight) {}
 
     fn close(self: Box<Self>) -> Books {
         let mut tally = self.tally;

@@ -16,7 +16,7 @@ use wire::primitives::{Records, Uuid};
 use self::outbox::{Batch, Contents, Outbox};
 use super::arrivals::Arrivals;
 use super::client::{ClientPlan, key_text, murmur2};
-use super::produce::read_answer;
+use super::produce::read_response;
 use super::template::{FIRST_BY_ID, Noise};
 use super::{Books, Cx, Load};
 use crate::batch::{BatchBuilder, Identity};
@@ -244,7 +244,7 @@ impl Load for JavaProducer {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         link: usize,
@@ -254,7 +254,7 @@ impl Load for JavaProducer {
     ) -> Result<()> {
         let batches = self.leaders[link].sent.pop_front().expect("a response follows its request");
         let mut codes = HashMap::new();
-        read_answer(response, self.plan.client.version, |partition, code| {
+        read_response(response, self.plan.client.version, |partition, code| {
             codes.insert(partition, code);
         })?;
         cx.recorder.count(now, 1, 0, 0);
@@ -284,7 +284,7 @@ impl Load for JavaProducer {
         cx.shared.producing.fetch_sub(1, Ordering::Release);
     }
 
-    fn unanswered(&mut self, link: usize, _: Flight) {
+    fn on_no_response(&mut self, link: usize, _: Flight) {
         for (contents, _) in self.leaders[link].sent.pop_front().unwrap_or_default() {
             self.fail(&contents);
         }

@@ -43,12 +43,12 @@ pub(crate) trait Load: Send {
     fn tick(&mut self, cx: &mut Cx<'_>, now: u64);
 
     /// Handles a response on one of the load's connections.
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         link: usize,
         flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()>;
 
@@ -59,7 +59,7 @@ pub(crate) trait Load: Send {
     fn through(&mut self, cx: &Cx<'_>);
 
     /// Records a request that never got a response.
-    fn unanswered(&mut self, link: usize, flight: Flight);
+    fn on_no_response(&mut self, link: usize, flight: Flight);
 
     /// Ends the load and returns its record of what it wrote and read.
     fn close(self: Box<Self>) -> Books;

@@ -180,19 +180,19 @@ impl Load for RawProduce {
         self.send_arrived(cx, now);
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         link: usize,
         flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()> {
         let slot = self.senders[link].templates[flight.tag as usize] as usize;
         let partitions = self.plan.templates[slot].partitions.len() as u64;
         let mut failed = 0;
         let mut seen = 0;
-        read_answer(answer, self.plan.version, |partition, code| {
+        read_response(response, self.plan.version, |partition, code| {
             seen += 1;
             if code != 0 {
                 failed += 1;
@@ -235,7 +235,7 @@ impl Load for RawProduce {
         self.stop(cx);
     }
 
-    fn unanswered(&mut self, link: usize, flight: Flight) {
+    fn on_no_response(&mut self, link: usize, flight: Flight) {
         self.fail(link, &flight);
     }
 
@@ -253,15 +253,15 @@ impl Load for RawProduce {
 }
 
 /// Decodes a Produce response, and passes each partition and its error code to `each`.
-pub(crate) fn read_answer(
-    answer: &[u8],
+pub(crate) fn read_response(
+    response: &[u8],
     version: i16,
     mut each: impl FnMut(u32, i16),
 ) -> Result<()> {
-    let mut cursor = Cursor::new(answer);
+    let mut cursor = Cursor::new(response);
     ResponseHeader::decode(&mut cursor, ProduceRequest::API, version)?;
-    let answer: ProduceResponse<'_> = schema::decode(&mut cursor, version).context("Produce")?;
-    for topic in &answer.responses {
+    let response: ProduceResponse<'_> = schema::decode(&mut cursor, version).context("Produce")?;
+    for topic in &response.responses {
         for partition in &topic.partition_responses {
             each(partition.index.cast_unsigned(), partition.error_code);
         }

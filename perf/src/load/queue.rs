@@ -251,17 +251,17 @@ impl Load for Consumers {
 
     fn tick(&mut self, _: &mut Cx<'_>, _: u64) {}
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         number: usize,
         flight: Flight,
-        answer: &[u8],
+        frame: &[u8],
         now: u64,
     ) -> Result<()> {
         let (mut records, mut bytes) = (0, 0);
         if flight.tag == 1 {
-            let response = decode::<ShareFetchRequest<'_>>(answer, self.plan.versions.0)?;
+            let response = decode::<ShareFetchRequest<'_>>(frame, self.plan.versions.0)?;
             check(response.error_code, "ShareFetch")?;
             for data in response.responses.iter().flat_map(|topic| topic.partitions.to_vec()) {
                 let (partition, code) = (data.partition_index, data.acknowledge_error_code);
@@ -270,7 +270,7 @@ impl Load for Consumers {
             }
             self.fetches += 1;
         } else {
-            let response = decode::<ShareAcknowledgeRequest<'_>>(answer, self.plan.versions.1)?;
+            let response = decode::<ShareAcknowledgeRequest<'_>>(frame, self.plan.versions.1)?;
             check(response.error_code, "ShareAcknowledge")?;
             for it in response.responses.iter().flat_map(|topic| topic.partitions.to_vec()) {
                 records += self.consumers[number].settle(cx, it.partition_index, it.error_code);
@@ -299,7 +299,7 @@ impl Load for Consumers {
 
     fn through(&mut self, _: &Cx<'_>) {}
 
-    fn unanswered(&mut self, _: usize, _: Flight) {}
+    fn on_no_response(&mut self, _: usize, _: Flight) {}
 
     fn close(self: Box<Self>) -> Books {
         let mut tally = self.tally;

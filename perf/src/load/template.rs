@@ -257,7 +257,7 @@ impl FetchFrame<'_> {
         correlation: i32,
     ) -> Result<Vec<u8>> {
         let Self { load, topic, version, partitions } = self;
-        let asked: Vec<_> = offsets
+        let requested: Vec<_> = offsets
             .iter()
             .map(|&(partition, fetch_offset)| FetchPartition {
                 partition: partition as i32,
@@ -269,9 +269,9 @@ impl FetchFrame<'_> {
         let topic = FetchTopic {
             topic: if version >= FIRST_BY_ID { "" } else { &topic.name },
             topic_id: if version >= FIRST_BY_ID { topic.id } else { Uuid::ZERO },
-            partitions: (&asked).into(),
+            partitions: (&requested).into(),
         };
-        let topics = if asked.is_empty() { Vec::new() } else { vec![topic] };
+        let topics = if requested.is_empty() { Vec::new() } else { vec![topic] };
         let all = load.fetch.0.saturating_mul(partitions as u64).min(FETCH_ALL_MAX);
         let request = FetchRequest {
             max_wait_ms: i32::try_from(load.max_wait.0.as_millis()).unwrap_or(i32::MAX),

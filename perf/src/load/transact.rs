@@ -21,7 +21,7 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 use wire::schema;
 
-use super::produce::read_answer;
+use super::produce::read_response;
 use super::template::FIRST_BY_ID;
 use super::{Books, Cx, Load};
 use crate::batch::{BatchBuilder, Identity};
@@ -183,17 +183,17 @@ impl Load for Transactions {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         number: usize,
         _flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()> {
         if self.producers[number].step == Step::Written {
             let mut worst = 0;
-            read_answer(answer, self.plan.produce_version, |_, code| {
+            read_response(response, self.plan.produce_version, |_, code| {
                 worst = if code == 0 { worst } else { code };
             })?;
             if self.is_taken(cx, number, ErrorCode(worst), now) {
@@ -202,11 +202,11 @@ impl Load for Transactions {
             }
             return Ok(());
         }
-        let mut cursor = Cursor::new(answer);
+        let mut cursor = Cursor::new(response);
         ResponseHeader::decode(&mut cursor, EndTxnRequest::API, self.plan.end_version)?;
-        let answer: EndTxnResponse =
+        let response: EndTxnResponse =
             schema::decode(&mut cursor, self.plan.end_version).context("EndTxn")?;
-        if !self.is_taken(cx, number, ErrorCode(answer.error_code), now) {
+        if !self.is_taken(cx, number, ErrorCode(response.error_code), now) {
             return Ok(());
         }
         let (count, spec) = (self.plan.topic.leaders.len(), &self.plan.spec);
@@ -214,7 +214,7 @@ impl Load for Transactions {
         cx.recorder.count(now, 1, records, records * spec.record.0);
         let producer = &mut self.producers[number];
         cx.recorder.latency(producer.begun_ns, now, 1);
-        producer.identity = (answer.producer_id, answer.producer_epoch);
+        producer.identity = (response.producer_id, response.producer_epoch);
         producer.next = (producer.next + spec.partitions as usize) % count;
         self.begin_one(cx, number, now)
     }
@@ -226,7 +226,7 @@ impl Load for Transactions {
 
     fn through(&mut self, _cx: &Cx<'_>) {}
 
-    fn unanswered(&mut self, number: usize, _flight: Flight) {
+    fn on_no_response(&mut self, number: usize, _flight: Flight) {
         self.producers[number].step = Step::Nothing;
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Outcome {
     pub(crate) books: Vec<(usize, Books)>,
     pub(crate) errors: Vec<(usize, Errors)>,
     /// The number of requests that never got a response, by load.
-    pub(crate) unanswered: Vec<(usize, u64)>,
+    pub(crate) outstanding: Vec<(usize, u64)>,
 }
 
 struct Running {
@@ -58,7 +58,7 @@ struct Running {
     errors: Errors,
     /// The connections that have something to send.
     dirty: Vec<usize>,
-    unanswered: u64,
+    outstanding: u64,
     done: bool,
 }
 
@@ -80,8 +80,8 @@ impl Running {
         for flight in std::mem::take(&mut self.part.links[number].in_flight) {
             // Record how long the request has waited so far: omitting it would make the broker look faster.
             self.recorder.latency(flight.intended_ns, now, 1);
-            self.unanswered += 1;
-            self.part.load.unanswered(number, flight);
+            self.outstanding += 1;
+            self.part.load.on_no_response(number, flight);
         }
     }
 }
@@ -106,7 +106,7 @@ pub(crate) fn run(
         part,
         errors: Errors::default(),
         dirty: Vec::new(),
-        unanswered: 0,
+        outstanding: 0,
         done: false,
     });
     let mut worker = Worker { epoll, running: running.collect(), window, start };
@@ -228,7 +228,7 @@ impl Worker<'_> {
             let flight = self.running[at].part.links[number].in_flight.pop_front();
             let flight = matching(flight, frame)?;
             let mut outcome = Ok(());
-            self.with(at, |load, cx| outcome = load.answered(cx, number, flight, frame, now));
+            self.with(at, |load, cx| outcome = load.on_response(cx, number, flight, frame, now));
             outcome?;
         }
         Ok(self.running[at].part.links[number].put_back(input))
@@ -278,7 +278,7 @@ impl Worker<'_> {
             let number = running.part.number;
             outcome.books.push((number, running.part.load.close()));
             outcome.errors.push((number, running.errors));
-            outcome.unanswered.push((number, running.unanswered));
+            outcome.outstanding.push((number, running.outstanding));
             running.recorder.finish();
         }
         outcome
@@ -287,9 +287,9 @@ impl Worker<'_> {
 
 /// Checks that a response matches the oldest request in flight, because responses come in request
 /// order.
-fn matching(flight: Option<Flight>, answer: &[u8]) -> Result<Flight> {
+fn matching(flight: Option<Flight>, response: &[u8]) -> Result<Flight> {
     let flight = flight.context("received a response without a request")?;
-    let named = answer.first_chunk().map(|id| i32::from_be_bytes(*id));
+    let named = response.first_chunk().map(|id| i32::from_be_bytes(*id));
     anyhow::ensure!(
         named == Some(flight.correlation),
         "responses are out of order: request {} got the correlation id {named:?}",

@@ -64,7 +64,7 @@ fn truth(what: &str, tally: &Tally) -> String {
 fn load_row(load: &LoadResult, seconds: f64) -> Vec<String> {
     let (requests, records, mb) = load.rates(seconds);
     let latency = &load.latency;
-    let errors = load.errors.values().sum::<u64>() + load.unanswered;
+    let errors = load.errors.values().sum::<u64>() + load.outstanding;
     let mut row = vec![load_name(load), digits(requests), digits(records), digits(mb)];
     row.extend([latency.p50, latency.p90, latency.p99, latency.p999, latency.max].map(|ns| {
         match latency.count {

@@ -139,9 +139,9 @@ impl Node {
             kill_process(pid.context("the started process has no valid process id")?, signal)?;
         }
         drop(child);
-        let asked = Instant::now();
+        let requested = Instant::now();
         while self.process.child().try_wait()?.is_none() {
-            if asked.elapsed() > STOP_LIMIT {
+            if requested.elapsed() > STOP_LIMIT {
                 self.process.child().kill()?;
             }
             thread::sleep(Duration::from_millis(10));

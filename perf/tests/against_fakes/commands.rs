@@ -101,7 +101,7 @@ fn a_lying_broker_fails_the_command_and_its_histograms_are_kept() {
 }
 
 #[test]
-fn a_run_that_cannot_be_cold_is_refused() {
+fn a_run_that_cannot_be_cold_is_rejected() {
     let folder = tempfile::tempdir().expect("a folder");
     fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).expect("our own folder");
     let path = folder.path().join("cold.toml");

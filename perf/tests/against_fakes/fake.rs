@@ -48,7 +48,7 @@ pub(crate) enum Lie {
     /// Flips a bit in every 10th batch and recomputes the checksum.
     CorruptAndReseal,
     /// Rejects every 10th batch.
-    Refuse,
+    Reject,
     /// Closes the connection instead of responding to the 20th request.
     HangUp,
     /// Stores the first 60 batches of each partition, then acknowledges and drops the rest.
@@ -133,8 +133,8 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
         let mut w = Writer::new();
         let frame = w.begin_frame();
         header.response().encode(&mut w, header.api, header.api_version);
-        answer(state, header.api, header.api_version, &mut cursor, &mut w);
-        w.end_frame(frame).expect("a small answer");
+        response(state, header.api, header.api_version, &mut cursor, &mut w);
+        w.end_frame(frame).expect("a small response");
         if header.api == ApiKey::Produce && state.lock().expect("no panic holds it").hangs_up() {
             return;
         }
@@ -144,7 +144,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     }
 }
 
-fn answer(
+fn response(
     state: &Mutex<State>,
     api: ApiKey,
     version: i16,
@@ -159,8 +159,8 @@ fn answer(
         ApiKey::ApiVersions => put(&versions(), w, version),
         ApiKey::Metadata => metadata(&state, w, version),
         ApiKey::InitProducerId => {
-            let answer = InitProducerIdResponse { producer_id: 9, ..Default::default() };
-            put(&answer, w, version);
+            let response = InitProducerIdResponse { producer_id: 9, ..Default::default() };
+            put(&response, w, version);
         }
         ApiKey::CreateTopics => {
             let request: CreateTopicsRequest<'_> = read(cursor, version);
@@ -168,14 +168,14 @@ fn answer(
             state.topic = topic.name.to_owned();
             state.logs = (0..topic.num_partitions).map(|_| Log::default()).collect();
             let made = [CreatableTopicResult { name: topic.name, ..Default::default() }];
-            let answer = CreateTopicsResponse { topics: (&made).into(), ..Default::default() };
-            put(&answer, w, version);
+            let response = CreateTopicsResponse { topics: (&made).into(), ..Default::default() };
+            put(&response, w, version);
         }
         ApiKey::DeleteTopics => {
             let _: DeleteTopicsRequest<'_> = read(cursor, version);
             let gone = [DeletableTopicResult { name: Some("gone"), ..Default::default() }];
-            let answer = DeleteTopicsResponse { responses: (&gone).into(), ..Default::default() };
-            put(&answer, w, version);
+            let response = DeleteTopicsResponse { responses: (&gone).into(), ..Default::default() };
+            put(&response, w, version);
         }
         ApiKey::ListOffsets => list_offsets(&state, &read(cursor, version), w, version),
         ApiKey::Produce => produce(&mut state, &read(cursor, version), w, version),
@@ -232,12 +232,12 @@ fn metadata(state: &State, w: &mut Writer, version: i16) {
         partitions: (&partitions).into(),
         ..Default::default()
     }];
-    let answer = MetadataResponse {
+    let response = MetadataResponse {
         brokers: (&brokers).into(),
         topics: (&topics).into(),
         ..Default::default()
     };
-    put(&answer, w, version);
+    put(&response, w, version);
 }
 
 fn list_offsets(state: &State, request: &ListOffsetsRequest<'_>, w: &mut Writer, version: i16) {
@@ -317,7 +317,7 @@ impl Log {
                     let crc = crc_fast::crc32_iscsi(&bytes[21..]);
                     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
                 }
-                Lie::Refuse => return 7,
+                Lie::Reject => return 7,
             }
         }
         self.keep(bytes);
@@ -384,5 +384,5 @@ fn read<'a, M: Message<'a>>(cursor: &mut Cursor<'a>, version: i16) -> M {
 }
 
 fn put<'a, M: Message<'a>>(message: &M, w: &mut Writer, version: i16) {
-    schema::encode(message, w, version).expect("a sound answer");
+    schema::encode(message, w, version).expect("a sound response");
 }

@@ -63,7 +63,7 @@ fn an_honest_broker_passes() {
         assert!(truth.complete && truth.checked > 0 && truth.is_clean(), "{truth:?}");
         let produce = &result.loads[0];
         assert!(produce.records > 0 && produce.latency.count > 0, "{produce:?}");
-        assert_eq!(produce.unanswered, 0);
+        assert_eq!(produce.outstanding, 0);
         if let Some(consume) = result.loads.get(1) {
             let seen = consume.seen.expect("checked on arrival");
             assert!(seen.checked > 0 && consume.latency.count > 0, "{seen:?}");
@@ -143,15 +143,15 @@ fn a_measurement_ends_where_there_is_nothing_more_to_read() {
     let workload = text.replace("warmup = \"0s\"", "warmup = \"1h\"");
     let workload = Workload::parse("test", &workload).expect("a sound workload");
     let options = RunOptions { bootstrap: broker.address, ..RunOptions::default() };
-    let refusal =
+    let rejection =
         perf::run(&workload, &options, &mut || Ok(Vec::new())).expect_err("nothing to measure");
-    assert!(refusal.to_string().contains("prefill"), "{refusal:#}");
+    assert!(rejection.to_string().contains("prefill"), "{rejection:#}");
 }
 
 #[test]
-fn a_refusal_is_an_error_and_not_a_loss() {
+fn a_rejection_is_an_error_and_not_a_loss() {
     for text in [RAW, CLIENT] {
-        let result = run(text, &FakeBroker::start(Lie::Refuse, no_delay));
+        let result = run(text, &FakeBroker::start(Lie::Reject, no_delay));
         let truth = result.truth.expect("read back");
         assert!(truth.is_clean(), "{truth:?}");
         assert!(result.loads[0].errors.contains_key("REQUEST_TIMED_OUT"), "{:?}", result.loads[0]);
@@ -195,7 +195,7 @@ fn what_is_lost_with_its_connection_counts_with_the_time_it_was_waited_for() {
     let delay = |n: u64| Duration::from_millis(if n == 20 { 300 } else { 0 });
     let result = run(text, &FakeBroker::start(Lie::HangUp, delay));
     let load = &result.loads[0];
-    assert_eq!((load.requests, load.unanswered, load.latency.count), (19, 3, 22), "{load:?}");
+    assert_eq!((load.requests, load.outstanding, load.latency.count), (19, 3, 22), "{load:?}");
     assert!(load.latency.p90 >= 290_000_000, "{load:?}");
 }
 

@@ -7,7 +7,7 @@ use wire::record::metadata::{
     AccessControlEntryRecord, MetadataRecord, RemoveAccessControlEntryRecord,
 };
 
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX, Turn};
 pub use crate::image::security::NewAcl;
 use crate::image::{Acl, Hosts};
 
@@ -39,9 +39,9 @@ pub struct AclFilter {
 }
 
 /// The result of adding one ACL.
-pub type AclCreated = Result<(), Refusal>;
+pub type AclCreated = Result<(), Rejection>;
 /// The ACLs that one filter removed.
-pub type AclsDeleted = Result<Vec<Arc<Acl>>, Refusal>;
+pub type AclsDeleted = Result<Vec<Arc<Acl>>, Rejection>;
 
 impl AclFilter {
     /// Whether the ACL matches this filter.
@@ -76,7 +76,7 @@ impl AclFilter {
     ///
     /// # Errors
     /// If a numeric code is unknown.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Rejection> {
         let numbers = [
             ("resource type", self.resource_type, RESOURCE_TYPE_MAX),
             ("pattern type", self.pattern_type, PREFIXED),
@@ -102,7 +102,7 @@ impl Controller {
         let outcomes = request.0.iter().map(|acl| {
             acl.check()?;
             if matches!(Hosts::read(&acl.host), Hosts::Network(..)) && !has_networks {
-                return Err(Refusal::new(
+                return Err(Rejection::new(
                     ErrorKind::UnsupportedVersion,
                     format!(
                         "The host {} is a network, which needs metadata.version 32 (4.4-IV1)",
@@ -148,7 +148,7 @@ impl Controller {
 }
 
 impl NewAcl {
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), Rejection> {
         let known = (2..=RESOURCE_TYPE_MAX).contains(&self.resource_type)
             && matches!(self.pattern_type, LITERAL | PREFIXED)
             && (2..=OPERATION_MAX).contains(&self.operation)
@@ -179,8 +179,8 @@ impl NewAcl {
     }
 }
 
-fn invalid<T>(text: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorKind::InvalidRequest, text))
+fn invalid<T>(text: impl Into<String>) -> Result<T, Rejection> {
+    Err(Rejection::new(ErrorKind::InvalidRequest, text))
 }
 
 const ANY: i8 = 1;

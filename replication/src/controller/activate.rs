@@ -12,7 +12,7 @@ use wire::record::metadata::{
 
 use super::recovery::Reports;
 use super::sessions::Sessions;
-use super::{Controller, ControllerOptions, Decision, ErrorKind, Refusal};
+use super::{Controller, ControllerOptions, Decision, ErrorKind, Rejection};
 use crate::features::{self, ELR_VERSION, FeatureError, MetadataVersion};
 use crate::image::{
     ConfigMap, ControllerNode, Endpoint, Image, LevelRange, Loader, ResourceKind,
@@ -83,15 +83,15 @@ impl Controller {
     pub fn register_controller(
         &mut self,
         request: &RegisterController,
-    ) -> Decision<Result<(), Refusal>> {
+    ) -> Decision<Result<(), Rejection>> {
         if !self.metadata_version().has_controller_registration() {
-            return Decision::unchanged(Err(Refusal::new(
+            return Decision::unchanged(Err(Rejection::new(
                 ErrorKind::UnsupportedVersion,
                 "The current MetadataVersion is too old to support controller registrations.",
             )));
         }
-        if let Err(refusal) = self.check_not_removed(request.id, &[]) {
-            return Decision::unchanged(Err(refusal));
+        if let Err(rejection) = self.check_not_removed(request.id, &[]) {
+            return Decision::unchanged(Err(rejection));
         }
         let node = ControllerNode {
             id: request.id,
@@ -110,10 +110,10 @@ impl Controller {
 
     /// Unregisters a controller that is permanently gone, and would otherwise block feature
     /// upgrades.
-    pub fn unregister_controller(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
-        let refuse = |kind, text: String| Decision::unchanged(Err(Refusal::new(kind, text)));
+    pub fn unregister_controller(&mut self, id: BrokerId) -> Decision<Result<(), Rejection>> {
+        let reject = |kind, text: String| Decision::unchanged(Err(Rejection::new(kind, text)));
         if !self.metadata_version().has_controller_removal() {
-            return refuse(
+            return reject(
                 ErrorKind::UnsupportedVersion,
                 "The current MetadataVersion is too old to support controller unregistration; it \
                  needs level 33 (4.4-IV2)"
@@ -124,11 +124,11 @@ impl Controller {
             let text = format!(
                 "Controller ID {id} is the active controller, which cannot be unregistered"
             );
-            return refuse(ErrorKind::InvalidRequest, text);
+            return reject(ErrorKind::InvalidRequest, text);
         }
         if self.image.controllers().get(id).is_none() {
             let text = format!("Controller ID {id} is not currently registered");
-            return refuse(ErrorKind::ControllerIdNotRegistered, text);
+            return reject(ErrorKind::ControllerIdNotRegistered, text);
         }
         self.decide(vec![UnregisterControllerRecord { controller_id: id.0 }.into()], Ok(()))
     }

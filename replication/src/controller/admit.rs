@@ -10,7 +10,7 @@ use config::listener::host_port;
 use engine::ids::BrokerId;
 
 use super::notes::{Note, SET};
-use super::{Controller, Decision, ErrorKind, Refusal, Turn};
+use super::{Controller, Decision, ErrorKind, Rejection, Turn};
 use crate::image::{Endpoint, Image, ResourceKind};
 
 /// A node that asks to be a member.
@@ -52,7 +52,13 @@ impl Admissions {
 
     /// Rejects the node at `address`, which wants the place of a live node. It may wait only as long as a
     /// dead node can seem alive. If it waited longer, it would take the place at that node's next restart.
-    fn reject(&mut self, now: Duration, timeout: Duration, id: BrokerId, address: &str) -> Refusal {
+    fn reject(
+        &mut self,
+        now: Duration,
+        timeout: Duration,
+        id: BrokerId,
+        address: &str,
+    ) -> Rejection {
         let key = (id, address.to_owned());
         let since = self.waiting.remove(&key).map_or(now, |(since, _)| since);
         let remedy = format!("give this node another address than {address}, and no node.id");
@@ -63,7 +69,7 @@ impl Admissions {
                  first",
                 (now - since).as_millis()
             );
-            return Refusal::new(ErrorKind::InvalidRequest, text);
+            return Rejection::new(ErrorKind::InvalidRequest, text);
         }
         if self.waiting.len() < WAITING_MAX {
             self.waiting.insert(key, (since, now));
@@ -72,7 +78,7 @@ impl Admissions {
             "node {id} has this node's address or id, and is still alive; if it has just stopped, \
              this node takes its place within broker.session.timeout.ms. Otherwise {remedy}"
         );
-        Refusal::new(ErrorKind::DuplicateBrokerRegistration, text)
+        Rejection::new(ErrorKind::DuplicateBrokerRegistration, text)
     }
 }
 
@@ -99,12 +105,12 @@ impl Controller {
         applicant: &Applicant,
         replicas: &[BrokerId],
         fetching: &[BrokerId],
-    ) -> Decision<Result<Admitted, Refusal>> {
+    ) -> Decision<Result<Admitted, Rejection>> {
         let timeout = self.options.session_timeout;
         self.admissions.expire(turn.now, timeout);
         let id = match self.choose_id(turn, applicant, replicas, fetching) {
             Ok(id) => id,
-            Err(refusal) => return Decision::unchanged(Err(refusal)),
+            Err(rejection) => return Decision::unchanged(Err(rejection)),
         };
         let was_registered =
             self.image.brokers().get(id).is_some() || self.image.controllers().get(id).is_some();
@@ -146,8 +152,8 @@ impl Controller {
         applicant: &Applicant,
         replicas: &[BrokerId],
         fetching: &[BrokerId],
-    ) -> Result<BrokerId, Refusal> {
-        let invalid = |text: String| Refusal::new(ErrorKind::InvalidRequest, text);
+    ) -> Result<BrokerId, Rejection> {
+        let invalid = |text: String| Rejection::new(ErrorKind::InvalidRequest, text);
         let address = applicant.address().filter(|it| it.len() <= ADDRESS_LEN_MAX);
         let address = address.ok_or_else(|| {
             invalid(format!("a node needs an address of at most {ADDRESS_LEN_MAX} bytes"))

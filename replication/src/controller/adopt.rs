@@ -11,7 +11,7 @@ use wire::primitives::Uuid;
 use wire::record::metadata::{MetadataRecord, ProducerIdsRecord, TopicRecord};
 
 use super::create::{ALL_FENCED, TOO_MANY};
-use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Random, Refusal, Turn, names};
+use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Random, Rejection, Turn, names};
 use crate::image::partition_record;
 
 /// A request to adopt topics: all of them or none.
@@ -50,10 +50,10 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &AdoptTopics,
-    ) -> Decision<Result<Vec<TopicId>, Refusal>> {
+    ) -> Decision<Result<Vec<TopicId>, Rejection>> {
         match self.adopt(turn, request) {
             Ok((records, ids)) => self.decide(records, Ok(ids)),
-            Err(refusal) => Decision::unchanged(Err(refusal)),
+            Err(rejection) => Decision::unchanged(Err(rejection)),
         }
     }
 
@@ -61,7 +61,7 @@ impl Controller {
     ///
     /// # Errors
     /// The reason why it would be rejected.
-    pub fn check_adoption(&self, request: &AdoptTopics) -> Result<(), Refusal> {
+    pub fn check_adoption(&self, request: &AdoptTopics) -> Result<(), Rejection> {
         let mut ids = 0..;
         let mut next = || ids.next().expect("endless");
         let mut turn = Turn { now: Duration::ZERO, random: Random::new(&mut next) };
@@ -72,10 +72,10 @@ impl Controller {
         &self,
         turn: &mut Turn<'_>,
         request: &AdoptTopics,
-    ) -> Result<(Vec<MetadataRecord>, Vec<TopicId>), Refusal> {
+    ) -> Result<(Vec<MetadataRecord>, Vec<TopicId>), Rejection> {
         let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         if partitions > NEW_PARTITIONS_MAX {
-            return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
+            return Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY));
         }
         let (mut records, mut ids) = (Vec::new(), Vec::new());
         for topic in &request.topics {
@@ -83,7 +83,10 @@ impl Controller {
             if ids.contains(&id)
                 || request.topics.iter().filter(|t| t.name == topic.name).count() > 1
             {
-                return Err(Refusal::new(ErrorKind::InvalidRequest, "Duplicate topic name or id."));
+                return Err(Rejection::new(
+                    ErrorKind::InvalidRequest,
+                    "Duplicate topic name or id.",
+                ));
             }
             self.adopt_topic(id, topic, &mut records)?;
             ids.push(id);
@@ -105,10 +108,10 @@ impl Controller {
         id: TopicId,
         topic: &AdoptTopic,
         records: &mut Vec<MetadataRecord>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         self.check_name(&topic.name)?;
         if let Some(known) = self.image.topics().get(id) {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::TopicAlreadyExists,
                 format!(
                     "Topic '{}' has the id {}, which belongs to topic {} in this cluster.",
@@ -126,7 +129,7 @@ impl Controller {
         for (index, adopted) in (0..).zip(&topic.partitions) {
             let mut partition = self
                 .new_partition(vec![self.options.node])
-                .ok_or_else(|| Refusal::new(ErrorKind::InvalidReplicaAssignment, ALL_FENCED))?;
+                .ok_or_else(|| Rejection::new(ErrorKind::InvalidReplicaAssignment, ALL_FENCED))?;
             partition.directories = vec![adopted.directory];
             partition.leader_epoch = LeaderEpoch(adopted.last_epoch.0 + 1);
             records.push(partition_record(id, PartitionId(index), &partition, version).into());

@@ -9,7 +9,7 @@ use wire::record::metadata::{
 
 use super::heartbeat::Departure;
 use super::notes::{self, Note};
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX, Turn};
 use crate::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::image::{Broker, Endpoint, LevelRange, directory};
 
@@ -43,9 +43,9 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &RegisterBroker,
-    ) -> Decision<Result<i64, Refusal>> {
-        if let Err(refusal) = self.check_registration(turn, request) {
-            return Decision::unchanged(Err(refusal));
+    ) -> Decision<Result<i64, Rejection>> {
+        if let Err(rejection) = self.check_registration(turn, request) {
+            return Decision::unchanged(Err(rejection));
         }
         let id = request.id;
         let existing = self.image.brokers().get(id).cloned();
@@ -95,10 +95,10 @@ impl Controller {
 
     /// Removes a broker's registration. No joining node gets its id, but the broker itself may register
     /// again.
-    pub fn unregister_broker(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
+    pub fn unregister_broker(&mut self, id: BrokerId) -> Decision<Result<(), Rejection>> {
         let mut records = match self.unregistration(id) {
             Ok(records) => records,
-            Err(refusal) => return Decision::unchanged(Err(refusal)),
+            Err(rejection) => return Decision::unchanged(Err(rejection)),
         };
         records.extend(notes::removal(&self.image, id));
         self.sessions.forget(id);
@@ -107,14 +107,14 @@ impl Controller {
 
     /// The records that unregister a broker. The active controller's own node is rejected. Kafka accepts
     /// it, and then that broker serves nothing until it is restarted.
-    pub(super) fn unregistration(&self, id: BrokerId) -> Result<Vec<MetadataRecord>, Refusal> {
+    pub(super) fn unregistration(&self, id: BrokerId) -> Result<Vec<MetadataRecord>, Rejection> {
         if id == self.options.node {
             let text =
                 format!("Broker ID {id} is the active controller's own and cannot be removed");
-            return Err(Refusal::new(ErrorKind::InvalidRequest, text));
+            return Err(Rejection::new(ErrorKind::InvalidRequest, text));
         }
         let Some(known) = self.image.brokers().get(id) else {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::BrokerIdNotRegistered,
                 format!("Broker ID {id} is not currently registered"),
             ));
@@ -125,10 +125,14 @@ impl Controller {
         Ok(records)
     }
 
-    fn check_registration(&self, turn: &Turn<'_>, request: &RegisterBroker) -> Result<(), Refusal> {
+    fn check_registration(
+        &self,
+        turn: &Turn<'_>,
+        request: &RegisterBroker,
+    ) -> Result<(), Rejection> {
         let cluster_id = &self.options.cluster_id;
         if request.cluster_id != *cluster_id {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InconsistentClusterId,
                 format!(
                     "Expected cluster ID {cluster_id}, but got cluster ID {}",
@@ -148,7 +152,7 @@ impl Controller {
         if known.is_some_and(|known| is_other(known))
             && self.sessions.is_alive(turn.now, request.id, timeout)
         {
-            return Err(Refusal::new(ErrorKind::DuplicateBrokerRegistration, DUPLICATE));
+            return Err(Rejection::new(ErrorKind::DuplicateBrokerRegistration, DUPLICATE));
         }
         self.check_not_removed(request.id, &request.directories)?;
         check_lengths(request)?;
@@ -156,25 +160,25 @@ impl Controller {
         self.check_features(request)
     }
 
-    fn check_directories(&self, request: &RegisterBroker) -> Result<(), Refusal> {
+    fn check_directories(&self, request: &RegisterBroker) -> Result<(), Rejection> {
         if !self.metadata_version().has_directories() {
             return Ok(());
         }
-        let refuse = |text: &str| Err(Refusal::new(ErrorKind::InvalidRegistration, text));
+        let reject = |text: &str| Err(Rejection::new(ErrorKind::InvalidRegistration, text));
         if request.directories.is_empty() {
-            return refuse("No directories specified in request");
+            return reject("No directories specified in request");
         }
         if request.directories.iter().any(|&id| directory::is_reserved(id)) {
-            return refuse("Reserved directory ID in request");
+            return reject("Reserved directory ID in request");
         }
         if request.directories.iter().collect::<BTreeSet<_>>().len() != request.directories.len() {
-            return refuse("Duplicate directory ID in request");
+            return reject("Duplicate directory ID in request");
         }
         for broker in self.image.brokers().iter().filter(|broker| broker.id != request.id) {
             let shared = request.directories.iter().find(|dir| broker.directories.contains(dir));
             if let Some(shared) = shared {
                 let id = broker.id;
-                return refuse(&format!(
+                return reject(&format!(
                     "Broker {id} is already registered with directory {shared}"
                 ));
             }
@@ -183,9 +187,9 @@ impl Controller {
     }
 
     /// The broker must support every finalized feature level.
-    fn check_features(&self, request: &RegisterBroker) -> Result<(), Refusal> {
+    fn check_features(&self, request: &RegisterBroker) -> Result<(), Rejection> {
         if !request.features.iter().any(|(name, _)| name == METADATA_VERSION) {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidRegistration,
                 format!("Request features do not contain '{METADATA_VERSION}'"),
             ));
@@ -195,7 +199,7 @@ impl Controller {
             let sent = request.features.iter().find(|(sent, _)| sent == name);
             let range = sent.map_or(LevelRange { min: 0, max: 0 }, |(_, range)| *range);
             if !range.contains(level) {
-                return Err(Refusal::new(
+                return Err(Rejection::new(
                     ErrorKind::UnsupportedVersion,
                     format!(
                         "Unable to register because the broker does not support finalized version \
@@ -212,19 +216,19 @@ impl Controller {
 
 /// Whether the request has exactly the log directories of the registered broker.
 fn has_directories_of(known: &Broker, request: &RegisterBroker) -> bool {
-    let asked: BTreeSet<_> = request.directories.iter().collect();
-    !asked.is_empty() && asked == known.directories.iter().collect()
+    let requested: BTreeSet<_> = request.directories.iter().collect();
+    !requested.is_empty() && requested == known.directories.iter().collect()
 }
 
 /// Rejects strings that are too long for a record. They cannot come over the wire, but can from
 /// this node's own configuration.
-fn check_lengths(request: &RegisterBroker) -> Result<(), Refusal> {
+fn check_lengths(request: &RegisterBroker) -> Result<(), Rejection> {
     let endpoints =
         request.endpoints.iter().flat_map(|endpoint| [&*endpoint.name, &*endpoint.host]);
     let features = request.features.iter().map(|(name, _)| name.as_str());
     let mut strings = endpoints.chain(features).chain(request.rack.as_deref());
     match strings.find(|text| text.len() > STRING_LEN_MAX) {
-        Some(text) => Err(Refusal::new(
+        Some(text) => Err(Rejection::new(
             ErrorKind::InvalidRegistration,
             format!("A name of {} bytes is longer than {STRING_LEN_MAX}", text.len()),
         )),

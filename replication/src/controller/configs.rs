@@ -6,7 +6,7 @@ use config::{BrokerScope, ConfigError};
 use engine::ids::BrokerId;
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, names};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX, names};
 use crate::image::{ConfigMap, ConfigResource, ResourceKind};
 
 /// Changes to the configs of several resources.
@@ -42,7 +42,7 @@ pub enum ConfigsChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterOutcome {
     pub resource: ConfigResource,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl Controller {
@@ -51,16 +51,17 @@ impl Controller {
         let mut records = Vec::new();
         let mut outcomes = Vec::new();
         let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
-        for asked in &request.resources {
-            *counts.entry(&asked.resource).or_default() += 1;
+        for requested in &request.resources {
+            *counts.entry(&requested.resource).or_default() += 1;
         }
-        for asked in &request.resources {
-            let result = if counts[&asked.resource] > 1 {
+        for requested in &request.resources {
+            let result = if counts[&requested.resource] > 1 {
                 invalid_request("Each resource must appear at most once.")
             } else {
-                self.alter(asked, request.may_raise_features).map(|changed| records.extend(changed))
+                self.alter(requested, request.may_raise_features)
+                    .map(|changed| records.extend(changed))
             };
-            outcomes.push(AlterOutcome { resource: asked.resource.clone(), result });
+            outcomes.push(AlterOutcome { resource: requested.resource.clone(), result });
         }
         if request.validate_only {
             return Decision::unchanged(outcomes);
@@ -71,16 +72,18 @@ impl Controller {
 
     fn alter(
         &self,
-        asked: &AlterResource,
+        requested: &AlterResource,
         may_raise_features: bool,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
-        let resource = &asked.resource;
-        check_keys(&asked.change)?;
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
+        let resource = &requested.resource;
+        check_keys(&requested.change)?;
         match resource.kind {
-            ResourceKind::Topic => self.alter_topic(resource, &asked.change),
-            ResourceKind::Broker => self.alter_broker(resource, &asked.change),
-            ResourceKind::Group => self.alter_group(resource, &asked.change, may_raise_features),
-            ResourceKind::ClientMetrics => self.alter_subscription(resource, &asked.change),
+            ResourceKind::Topic => self.alter_topic(resource, &requested.change),
+            ResourceKind::Broker => self.alter_broker(resource, &requested.change),
+            ResourceKind::Group => {
+                self.alter_group(resource, &requested.change, may_raise_features)
+            }
+            ResourceKind::ClientMetrics => self.alter_subscription(resource, &requested.change),
             ResourceKind::Other(code) => invalid_request(format!("Unknown resource type {code}")),
         }
     }
@@ -89,15 +92,15 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         change: &ConfigsChange,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         if resource.name.is_empty() {
             return invalid_request("Default topic resources are not allowed.");
         }
-        if let Some(text) = names::refusal(&resource.name) {
-            return Err(Refusal::new(ErrorKind::InvalidTopic, text));
+        if let Some(text) = names::rejection(&resource.name) {
+            return Err(Rejection::new(ErrorKind::InvalidTopic, text));
         }
         let invalid =
-            |error: ConfigError| Refusal::new(ErrorKind::InvalidConfig, error.to_string());
+            |error: ConfigError| Rejection::new(ErrorKind::InvalidConfig, error.to_string());
         let (before, mut after) =
             self.apply(alter::Resource::Topic, resource, change).map_err(invalid)?;
         drop_emptied_throttles(change, &mut after);
@@ -108,7 +111,7 @@ impl Controller {
         self.keep_remote_metadata_records(&resource.name, &before, &after)?;
         self.keep_schema_records(&resource.name, &before, &after)?;
         if self.image.topics().named(&resource.name).is_none() {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::UnknownTopicOrPartition,
                 format!("The topic '{}' does not exist.", resource.name),
             ));
@@ -120,7 +123,7 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         change: &ConfigsChange,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         let scope = if resource.name.is_empty() {
             BrokerScope::ClusterDefault
         } else {
@@ -132,12 +135,12 @@ impl Controller {
             BrokerScope::Broker
         };
         let applied = self.apply(alter::Resource::Broker, resource, change);
-        let (before, after) = applied.map_err(broker_refusal)?;
+        let (before, after) = applied.map_err(broker_rejection)?;
         check_lengths(&after)?;
         self.check_cordon(&before, &after)?;
         let elr = self.elr_enabled();
         config::validate_broker_dynamic(&self.config, scope, elr, &before, &after)
-            .map_err(broker_refusal)?;
+            .map_err(broker_rejection)?;
         // Write unchanged values too, so that brokers reload them: files that they name may have
         // changed.
         Ok(records(resource, &before, &after, &named(change)))
@@ -148,12 +151,12 @@ impl Controller {
         resource: &ConfigResource,
         change: &ConfigsChange,
         may_raise_features: bool,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         if resource.name.is_empty() {
             return invalid_request("Default group resources are not allowed.");
         }
         let invalid =
-            |error: ConfigError| Refusal::new(ErrorKind::InvalidConfig, error.to_string());
+            |error: ConfigError| Rejection::new(ErrorKind::InvalidConfig, error.to_string());
         let (before, after) =
             self.apply(alter::Resource::Group, resource, change).map_err(invalid)?;
         check_lengths(&after)?;
@@ -168,22 +171,22 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         change: &ConfigsChange,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         if resource.name.is_empty() {
             return invalid_request("Subscription name can't be empty");
         }
-        let refused = |error: ConfigError| {
+        let rejected = |error: ConfigError| {
             let kind = match &error {
                 ConfigError::UnknownSubscriptionKey { .. }
                 | ConfigError::SubscriptionInterval { .. } => ErrorKind::InvalidRequest,
                 _ => ErrorKind::InvalidConfig,
             };
-            Refusal::new(kind, error.to_string())
+            Rejection::new(kind, error.to_string())
         };
         let (before, after) =
-            self.apply(alter::Resource::Subscription, resource, change).map_err(refused)?;
+            self.apply(alter::Resource::Subscription, resource, change).map_err(rejected)?;
         check_lengths(&after)?;
-        config::validate_subscription(&after).map_err(refused)?;
+        config::validate_subscription(&after).map_err(rejected)?;
         Ok(records(resource, &before, &after, &BTreeSet::new()))
     }
 
@@ -236,7 +239,7 @@ fn drop_emptied_throttles(change: &ConfigsChange, configs: &mut ConfigMap) {
 ///
 /// # Errors
 /// The name is not the id of broker `own`.
-pub fn check_broker_name(own: BrokerId, name: &str) -> Result<(), Refusal> {
+pub fn check_broker_name(own: BrokerId, name: &str) -> Result<(), Rejection> {
     match name.parse::<i32>() {
         Err(_) => invalid_request(format!("Node id must be an integer, but it is: {name}")),
         Ok(id) if id != own.0 => {
@@ -250,7 +253,7 @@ pub fn check_broker_name(own: BrokerId, name: &str) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// A key is duplicated or has no value, an operation is unknown, or a string is too long.
-pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
+pub fn check_keys(change: &ConfigsChange) -> Result<(), Rejection> {
     let longest = match change {
         ConfigsChange::Incremental(operations) => {
             operations.iter().map(|(key, _, value)| length(key, value)).max()
@@ -290,15 +293,15 @@ pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
 }
 
 /// Rejects keys and values that are too long for a record.
-pub(super) fn check_lengths(values: &ConfigMap) -> Result<(), Refusal> {
+pub(super) fn check_lengths(values: &ConfigMap) -> Result<(), Rejection> {
     if values.iter().all(|(key, value)| key.len().max(value.len()) <= STRING_LEN_MAX) {
         return Ok(());
     }
     Err(too_long())
 }
 
-fn too_long() -> Refusal {
-    Refusal::new(
+fn too_long() -> Rejection {
+    Rejection::new(
         ErrorKind::InvalidConfig,
         format!(
             "The configuration value cannot be added because it exceeds the maximum value size of \
@@ -312,10 +315,10 @@ fn length(key: &str, value: &Option<String>) -> usize {
 }
 
 /// Maps a broker config error to Kafka's code: INVALID_REQUEST, except for the cases below.
-fn broker_refusal(error: ConfigError) -> Refusal {
+fn broker_rejection(error: ConfigError) -> Rejection {
     let kind = match &error {
         ConfigError::NotAList { key, op } => {
-            return Refusal::new(
+            return Rejection::new(
                 ErrorKind::InvalidConfig,
                 format!(
                     "Config value {} is not allowed for config key: {key}",
@@ -328,7 +331,7 @@ fn broker_refusal(error: ConfigError) -> Refusal {
         | ConfigError::MinIsrRemovedWithElr => ErrorKind::InvalidConfig,
         _ => ErrorKind::InvalidRequest,
     };
-    Refusal::new(kind, error.to_string())
+    Rejection::new(kind, error.to_string())
 }
 
 /// Builds a ConfigRecord for each changed key, and for each key in `again` even if it is unchanged.
@@ -363,6 +366,6 @@ fn named(change: &ConfigsChange) -> BTreeSet<&str> {
     }
 }
 
-fn invalid_request<T>(text: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorKind::InvalidRequest, text))
+fn invalid_request<T>(text: impl Into<String>) -> Result<T, Rejection> {
+    Err(Rejection::new(ErrorKind::InvalidRequest, text))
 }

@@ -7,7 +7,7 @@ use wire::record::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 use super::agreement::{accepts_replicas, why_barred};
 use super::place::{self, PlaceError, UsableBroker};
-use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, Turn, configs, names};
+use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Rejection, Turn, configs, names};
 use crate::image::{
     ConfigMap, ConfigResource, LeaderRecovery, Partition, ResourceKind, partition_record,
 };
@@ -43,7 +43,7 @@ pub struct NewTopic {
 pub struct TopicOutcome {
     pub name: String,
     /// The created topic, or why it was not created.
-    pub result: Result<CreatedTopic, Refusal>,
+    pub result: Result<CreatedTopic, Rejection>,
 }
 
 /// A topic that was created, or with `validate_only` would have been.
@@ -79,9 +79,9 @@ impl Controller {
                 continue;
             }
             let result = if counts[&*topic.name] > 1 {
-                Err(Refusal::new(ErrorKind::InvalidRequest, "Duplicate topic name."))
+                Err(Rejection::new(ErrorKind::InvalidRequest, "Duplicate topic name."))
             } else if too_many {
-                Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY))
+                Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY))
             } else {
                 self.create_topic(turn, topic, &mut records)
             };
@@ -102,7 +102,7 @@ impl Controller {
         turn: &mut Turn<'_>,
         topic: &NewTopic,
         records: &mut Vec<MetadataRecord>,
-    ) -> Result<CreatedTopic, Refusal> {
+    ) -> Result<CreatedTopic, Rejection> {
         self.check_name(&topic.name)?;
         let mut configs = self.check_configs(&topic.configs, topic.internal)?;
         self.allow_schema_validation(&topic.name, &ConfigMap::new(), &configs)?;
@@ -142,20 +142,20 @@ impl Controller {
         topics.map(count).sum()
     }
 
-    pub(super) fn check_name(&self, name: &str) -> Result<(), Refusal> {
-        let invalid = |text| Err(Refusal::new(ErrorKind::InvalidTopic, text));
+    pub(super) fn check_name(&self, name: &str) -> Result<(), Rejection> {
+        let invalid = |text| Err(Rejection::new(ErrorKind::InvalidTopic, text));
         if name == names::CLUSTER_METADATA {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidRequest,
                 format!("Creation of internal topic {name} is prohibited."),
             ));
         }
-        if let Some(text) = names::refusal(name) {
+        if let Some(text) = names::rejection(name) {
             return invalid(text);
         }
         let topics = self.image.topics();
         if topics.named(name).is_some() {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::TopicAlreadyExists,
                 format!("Topic '{name}' already exists."),
             ));
@@ -170,11 +170,11 @@ impl Controller {
         &self,
         sent: &[(String, Option<String>)],
         internal: bool,
-    ) -> Result<ConfigMap, Refusal> {
+    ) -> Result<ConfigMap, Rejection> {
         let nulls: Vec<&str> =
             sent.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
         if !nulls.is_empty() {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidConfig,
                 format!("Null value not supported for topic configs: {}", nulls.join(",")),
             ));
@@ -186,7 +186,7 @@ impl Controller {
             true => config::validate_internal_overrides(&map),
             false => config::validate_topic_overrides(&self.config, &map),
         };
-        checked.map_err(|error| Refusal::new(ErrorKind::InvalidConfig, error.to_string()))?;
+        checked.map_err(|error| Rejection::new(ErrorKind::InvalidConfig, error.to_string()))?;
         Ok(map)
     }
 
@@ -218,15 +218,15 @@ impl Controller {
         &self,
         turn: &mut Turn<'_>,
         topic: &NewTopic,
-    ) -> Result<Vec<Partition>, Refusal> {
+    ) -> Result<Vec<Partition>, Rejection> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidReplicationFactor,
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         }
         if topic.partitions < -1 || topic.partitions == 0 {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidPartitions,
                 "Number of partitions was set to an invalid non-positive value.",
             ));
@@ -240,7 +240,7 @@ impl Controller {
             factor => factor,
         };
         let unable = |why: &dyn std::fmt::Display| {
-            Refusal::new(
+            Rejection::new(
                 ErrorKind::InvalidReplicationFactor,
                 format!("Unable to replicate the partition {factor} time(s): {why}"),
             )
@@ -254,8 +254,8 @@ impl Controller {
     }
 
     /// Builds the partitions from the request's manual assignment.
-    fn assigned(&self, topic: &NewTopic) -> Result<Vec<Partition>, Refusal> {
-        let request = |text| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+    fn assigned(&self, topic: &NewTopic) -> Result<Vec<Partition>, Rejection> {
+        let request = |text| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         if topic.replication_factor != -1 {
             return request(
                 "A manual partition assignment was specified, but replication factor was not set \
@@ -267,7 +267,7 @@ impl Controller {
                 "A manual partition assignment was specified, but numPartitions was not set to -1.",
             );
         }
-        let invalid = |text: String| Refusal::new(ErrorKind::InvalidReplicaAssignment, text);
+        let invalid = |text: String| Rejection::new(ErrorKind::InvalidReplicaAssignment, text);
         let mut partitions = BTreeMap::new();
         let mut factor = None;
         for (id, replicas) in &topic.assignments {
@@ -301,9 +301,9 @@ impl Controller {
         &self,
         replicas: &[BrokerId],
         factor: Option<usize>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let invalid = |text: String| {
-            Err(Refusal::new(
+            Err(Rejection::new(
                 ErrorKind::InvalidReplicaAssignment,
                 format!("The manual partition assignment includes {text}"),
             ))

@@ -5,7 +5,7 @@ use engine::ids::{BrokerId, PartitionId};
 use wire::record::metadata::MetadataRecord;
 
 use super::create::{ALL_FENCED, TOO_MANY};
-use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, Turn, place};
+use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Rejection, Turn, place};
 use crate::image::{Topic, partition_record};
 
 /// A CreatePartitions request.
@@ -31,7 +31,7 @@ pub struct GrowTopic {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrowOutcome {
     pub name: String,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl Controller {
@@ -51,7 +51,7 @@ impl Controller {
             let result = match counts.insert(&topic.name, 0) {
                 Some(1) => self.grow(turn, topic, &mut records),
                 Some(0) | None => continue,
-                Some(_) => Err(Refusal::new(ErrorKind::InvalidRequest, "Duplicate topic name.")),
+                Some(_) => Err(Rejection::new(ErrorKind::InvalidRequest, "Duplicate topic name.")),
             };
             outcomes.push(GrowOutcome { name: topic.name.clone(), result });
         }
@@ -67,16 +67,16 @@ impl Controller {
         turn: &mut Turn<'_>,
         request: &GrowTopic,
         records: &mut Vec<MetadataRecord>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let Some(topic) = self.image.topics().named(&request.name) else {
-            return Err(Refusal::plain(ErrorKind::UnknownTopicOrPartition));
+            return Err(Rejection::plain(ErrorKind::UnknownTopicOrPartition));
         };
         let present = topic.partition_count();
         let added = self.added(topic, request)?;
         self.keep_remote_metadata(&topic.name, "get more partitions")?;
         self.keep_schemas(&topic.name, "one partition, or its schemas could not be loaded")?;
         if added + records.len() > NEW_PARTITIONS_MAX {
-            return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
+            return Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY));
         }
         let factor = topic.partitions().next().map_or(1, |(_, part)| part.replicas.len());
         let placed = match &request.assignments {
@@ -84,7 +84,9 @@ impl Controller {
             None => {
                 let factor = i16::try_from(factor).unwrap_or(i16::MAX);
                 place::place(&self.usable_brokers(), added, factor, &mut turn.random).map_err(
-                    |error| Refusal::new(ErrorKind::InvalidReplicationFactor, self.explain(error)),
+                    |error| {
+                        Rejection::new(ErrorKind::InvalidReplicationFactor, self.explain(error))
+                    },
                 )?
             }
         };
@@ -97,7 +99,7 @@ impl Controller {
             }
             let mut partition = self.new_partition(replicas).ok_or_else(|| {
                 if request.assignments.is_some() {
-                    Refusal::new(
+                    Rejection::new(
                         ErrorKind::InvalidReplicaAssignment,
                         format!(
                             "All brokers specified in the manual partition assignment for \
@@ -105,7 +107,7 @@ impl Controller {
                         ),
                     )
                 } else {
-                    Refusal::new(
+                    Rejection::new(
                         ErrorKind::InvalidReplicationFactor,
                         format!("Unable to replicate the partition {factor} time(s): {ALL_FENCED}"),
                     )
@@ -120,9 +122,9 @@ impl Controller {
     }
 
     /// How many partitions are to be added; at least one.
-    fn added(&self, topic: &Topic, request: &GrowTopic) -> Result<usize, Refusal> {
+    fn added(&self, topic: &Topic, request: &GrowTopic) -> Result<usize, Rejection> {
         let present = topic.partition_count();
-        let invalid = |text| Err(Refusal::new(ErrorKind::InvalidPartitions, text));
+        let invalid = |text| Err(Rejection::new(ErrorKind::InvalidPartitions, text));
         let wanted = usize::try_from(request.count).unwrap_or(0);
         if wanted == present {
             return invalid(format!("Topic already has {present} partition(s)."));
@@ -135,7 +137,7 @@ impl Controller {
         }
         let added = wanted - present;
         match request.assignments.as_ref().map(Vec::len) {
-            Some(assigned) if assigned != added => Err(Refusal::new(
+            Some(assigned) if assigned != added => Err(Rejection::new(
                 ErrorKind::InvalidReplicaAssignment,
                 format!(
                     "Attempted to add {added} additional partition(s), but only {assigned} \

@@ -5,7 +5,7 @@ use wire::record::metadata::{
     MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX};
 use crate::image::ScramCredential;
 
 /// Credentials to set and to remove.
@@ -26,7 +26,7 @@ pub struct CredentialChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialOutcome {
     pub user: String,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl AlterCredentials {
@@ -64,28 +64,28 @@ impl Controller {
         &self,
         before: &[&CredentialChange],
         change: &CredentialChange,
-    ) -> Result<MetadataRecord, Refusal> {
-        let refuse = |kind, text: &str| Err(Refusal::new(kind, text));
+    ) -> Result<MetadataRecord, Rejection> {
+        let reject = |kind, text: &str| Err(Rejection::new(kind, text));
         let CredentialChange { user, mechanism, credential } = change;
         if !self.metadata_version().has_scram() {
             let text =
                 "This metadata.version does not support SCRAM; upgrade it to 3.5-IV2 or later";
-            return refuse(ErrorKind::UnsupportedVersion, text);
+            return reject(ErrorKind::UnsupportedVersion, text);
         }
         if user.is_empty() {
-            return refuse(ErrorKind::UnacceptableCredential, "Username must not be empty");
+            return reject(ErrorKind::UnacceptableCredential, "Username must not be empty");
         }
         if !matches!(mechanism, 1 | 2) {
-            return refuse(ErrorKind::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+            return reject(ErrorKind::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
         }
         if before.iter().any(|other| other.mechanism == *mechanism) {
             let text = "A user credential cannot be altered twice in the same request";
-            return refuse(ErrorKind::DuplicateResource, text);
+            return reject(ErrorKind::DuplicateResource, text);
         }
         let Some(credential) = credential else {
             if self.image.scram().get(*mechanism, user).is_none() {
                 let text = "Attempt to delete a user credential that does not exist";
-                return refuse(ErrorKind::ResourceNotFound, text);
+                return reject(ErrorKind::ResourceNotFound, text);
             }
             let (name, mechanism) = (user.clone(), *mechanism);
             return Ok(RemoveUserScramCredentialRecord { name, mechanism }.into());
@@ -99,7 +99,7 @@ impl Controller {
             _ => None,
         };
         if let Some(fault) = fault {
-            return refuse(ErrorKind::UnacceptableCredential, fault);
+            return reject(ErrorKind::UnacceptableCredential, fault);
         }
         Ok(UserScramCredentialRecord {
             name: user.clone(),

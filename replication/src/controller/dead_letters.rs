@@ -3,7 +3,7 @@
 
 use wire::record::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use super::{Controller, ErrorKind, Refusal, names};
+use super::{Controller, ErrorKind, Rejection, names};
 use crate::features::SHARE_VERSION;
 use crate::image::ConfigMap;
 
@@ -15,14 +15,14 @@ impl Controller {
         before: &ConfigMap,
         after: &ConfigMap,
         may_raise_features: bool,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
+    ) -> Result<Option<MetadataRecord>, Rejection> {
         let changed = after.get(TOPIC).filter(|_| before.get(TOPIC) != after.get(TOPIC));
         let Some(topic) = changed.map(|name| name.trim()).filter(|name| !name.is_empty()) else {
             return Ok(None);
         };
         let invalid =
-            |why: String| Refusal::new(ErrorKind::InvalidConfig, format!("{TOPIC}: {why}"));
-        if let Some(why) = names::refusal(topic) {
+            |why: String| Rejection::new(ErrorKind::InvalidConfig, format!("{TOPIC}: {why}"));
+        if let Some(why) = names::rejection(topic) {
             return Err(invalid(why));
         }
         // At level 0 an operator has switched share groups off, and they stay off.

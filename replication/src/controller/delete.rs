@@ -4,7 +4,7 @@ use cold::{BTreeMap, BTreeSet};
 use engine::ids::TopicId;
 use wire::record::metadata::{MetadataRecord, RemoveTopicRecord};
 
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 
 /// A topic in a DeleteTopics request. Exactly one of name and id must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub struct DeleteOutcome {
     pub name: Option<String>,
     /// The topic id, if it is known.
     pub id: Option<TopicId>,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl Controller {
@@ -34,7 +34,7 @@ impl Controller {
             let disabled = |topic: &TopicRef| DeleteOutcome {
                 name: topic.name.clone(),
                 id: topic.id,
-                result: Err(Refusal::plain(ErrorKind::TopicDeletionDisabled)),
+                result: Err(Rejection::plain(ErrorKind::TopicDeletionDisabled)),
             };
             return Decision::unchanged(topics.iter().map(disabled).collect());
         }
@@ -64,13 +64,14 @@ impl Controller {
                         gone.remove(&id);
                         let text =
                             "The provided topic name maps to an ID that was already supplied.";
-                        outcomes[place].result = Err(Refusal::new(ErrorKind::InvalidRequest, text));
+                        outcomes[place].result =
+                            Err(Rejection::new(ErrorKind::InvalidRequest, text));
                     }
                 },
-                Err(refusal) => outcomes.push(DeleteOutcome {
+                Err(rejection) => outcomes.push(DeleteOutcome {
                     name: topic.name.clone(),
                     id: topic.id,
-                    result: Err(refusal),
+                    result: Err(rejection),
                 }),
             }
         }
@@ -81,19 +82,19 @@ impl Controller {
         self.decide(records, outcomes)
     }
 
-    fn resolve(&self, topic: &TopicRef) -> Result<TopicId, Refusal> {
-        let invalid = |text| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+    fn resolve(&self, topic: &TopicRef) -> Result<TopicId, Rejection> {
+        let invalid = |text| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         match (&topic.name, topic.id.filter(|id| !id.0.is_zero())) {
             (None, None) => invalid("Neither topic name nor id were specified."),
             (Some(_), Some(_)) => invalid("You may not specify both topic name and topic id."),
             (Some(name), None) => {
                 let found = self.image.topics().named(name);
                 let found = found.map(|topic| topic.id);
-                found.ok_or_else(|| Refusal::plain(ErrorKind::UnknownTopicOrPartition))
+                found.ok_or_else(|| Rejection::plain(ErrorKind::UnknownTopicOrPartition))
             }
             (None, Some(id)) => {
                 let found = self.image.topics().get(id).map(|topic| topic.id);
-                found.ok_or_else(|| Refusal::plain(ErrorKind::UnknownTopicId))
+                found.ok_or_else(|| Rejection::plain(ErrorKind::UnknownTopicId))
             }
         }
     }
@@ -104,7 +105,7 @@ impl Controller {
     }
 }
 
-fn duplicate(topic: &TopicRef) -> Refusal {
+fn duplicate(topic: &TopicRef) -> Rejection {
     let text = if topic.name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
-    Refusal::new(ErrorKind::InvalidRequest, text)
+    Rejection::new(ErrorKind::InvalidRequest, text)
 }

@@ -7,7 +7,7 @@ use wire::primitives::Uuid;
 
 use super::change::Election;
 use super::heartbeat::without;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::record::MetadataRecord;
 
 /// An AssignReplicasToDirs request.
@@ -26,7 +26,7 @@ pub struct AssignOutcome {
     pub topic: TopicId,
     pub partition: PartitionId,
     pub directory: Uuid,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl Controller {
@@ -35,15 +35,15 @@ impl Controller {
     pub fn assign_directories(
         &mut self,
         request: &AssignDirectories,
-    ) -> Decision<Result<Vec<AssignOutcome>, Refusal>> {
+    ) -> Decision<Result<Vec<AssignOutcome>, Rejection>> {
         if !self.metadata_version().has_directories() {
-            return Decision::unchanged(Err(Refusal::new(
+            return Decision::unchanged(Err(Rejection::new(
                 ErrorKind::UnsupportedVersion,
                 "Directory assignment is not supported yet.",
             )));
         }
-        if let Err(refusal) = self.check_broker_epoch(request.broker, request.epoch) {
-            return Decision::unchanged(Err(refusal));
+        if let Err(rejection) = self.check_broker_epoch(request.broker, request.epoch) {
+            return Decision::unchanged(Err(rejection));
         }
         let mut records = Vec::new();
         let mut seen = BTreeSet::new();
@@ -52,7 +52,7 @@ impl Controller {
             // Reject a partition that is listed twice: its second change would not see the first one.
             let result = match seen.insert((topic, partition)) {
                 true => self.assign(request.broker, topic, partition, directory),
-                false => Err(Refusal::plain(ErrorKind::InvalidRequest)),
+                false => Err(Rejection::plain(ErrorKind::InvalidRequest)),
             };
             let result = result.map(|record| records.extend(record));
             outcomes.push(AssignOutcome { topic, partition, directory, result });
@@ -66,16 +66,16 @@ impl Controller {
         topic: TopicId,
         id: PartitionId,
         directory: Uuid,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
-        let refuse = |kind| Err(Refusal::plain(kind));
+    ) -> Result<Option<MetadataRecord>, Rejection> {
+        let reject = |kind| Err(Rejection::plain(kind));
         let Some(of) = self.image.topics().get(topic) else {
-            return refuse(ErrorKind::UnknownTopicId);
+            return reject(ErrorKind::UnknownTopicId);
         };
         let Some(partition) = of.partition(id) else {
-            return refuse(ErrorKind::UnknownTopicOrPartition);
+            return reject(ErrorKind::UnknownTopicOrPartition);
         };
         if !partition.replicas.contains(&broker) {
-            return refuse(ErrorKind::NotLeaderOrFollower);
+            return reject(ErrorKind::NotLeaderOrFollower);
         }
         let has_online =
             self.image.brokers().get(broker).is_some_and(|it| it.has_online(directory));

@@ -3,7 +3,7 @@
 use engine::ids::{BrokerId, PartitionId, TopicId};
 
 use super::change::Election;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
@@ -22,11 +22,11 @@ impl ElectionKind {
     ///
     /// # Errors
     /// Kafka's error for an unknown code.
-    pub fn from_code(code: i8) -> Result<Self, Refusal> {
+    pub fn from_code(code: i8) -> Result<Self, Rejection> {
         match code {
             0 => Ok(Self::Preferred),
             1 => Ok(Self::Unclean),
-            _ => Err(Refusal::new(
+            _ => Err(Rejection::new(
                 ErrorKind::InvalidRequest,
                 format!("Unknown election type {code}"),
             )),
@@ -40,7 +40,7 @@ pub struct ElectionOutcome {
     pub topic: String,
     pub partition: PartitionId,
     /// Whether a leader was elected.
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 impl Controller {
@@ -66,7 +66,7 @@ impl Controller {
         for (topic, partition) in chosen {
             let result = self.elect_leader(kind, topic, *partition, &mut records);
             let unneeded =
-                matches!(&result, Err(Refusal { kind: ErrorKind::ElectionNotNeeded, .. }));
+                matches!(&result, Err(Rejection { kind: ErrorKind::ElectionNotNeeded, .. }));
             if partitions.is_some() || !unneeded {
                 let (topic, partition) = (topic.clone(), *partition);
                 outcomes.push(ElectionOutcome { topic, partition, result });
@@ -155,8 +155,8 @@ impl Controller {
         topic: &str,
         id: PartitionId,
         records: &mut Vec<MetadataRecord>,
-    ) -> Result<(), Refusal> {
-        let unknown = |text| Refusal::new(ErrorKind::UnknownTopicOrPartition, text);
+    ) -> Result<(), Rejection> {
+        let unknown = |text| Rejection::new(ErrorKind::UnknownTopicOrPartition, text);
         let Some(found) = self.image.topics().named(topic) else {
             return Err(unknown(format!("No such topic as {topic}")));
         };
@@ -176,10 +176,10 @@ impl Controller {
             ),
         };
         if unneeded {
-            return Err(Refusal::plain(ErrorKind::ElectionNotNeeded));
+            return Err(Rejection::plain(ErrorKind::ElectionNotNeeded));
         }
         let record = self.elect(found.id, id, election);
-        records.push(record.ok_or_else(|| Refusal::plain(none))?);
+        records.push(record.ok_or_else(|| Rejection::plain(none))?);
         Ok(())
     }
 }

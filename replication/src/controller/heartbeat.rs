@@ -16,7 +16,7 @@ use wire::record::metadata::BrokerRegistrationChangeRecord;
 
 use super::change::{Change, Election, Setting};
 use super::recovery::LogEnd;
-use super::{Controller, Decision, Refusal, Turn};
+use super::{Controller, Decision, Rejection, Turn};
 use crate::cores::PartitionKey;
 use crate::image::{Broker, Partition};
 use crate::record::MetadataRecord;
@@ -78,10 +78,10 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         beat: &Heartbeat,
-    ) -> Decision<Result<HeartbeatReply, Refusal>> {
+    ) -> Decision<Result<HeartbeatReply, Rejection>> {
         let id = beat.broker;
-        if let Err(refusal) = self.check_broker_epoch(id, beat.epoch) {
-            return Decision::unchanged(Err(refusal));
+        if let Err(rejection) = self.check_broker_epoch(id, beat.epoch) {
+            return Decision::unchanged(Err(rejection));
         }
         let broker = self.image.brokers().get(id).cloned().expect("its epoch was checked");
         let (now, next) = self.standings(&broker, beat);

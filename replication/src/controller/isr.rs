@@ -4,7 +4,7 @@ use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::PartitionChangeRecord;
 
 use super::change::Election;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::image::{LeaderRecovery, NO_LEADER_CHANGE, Partition, directory};
 use crate::record::MetadataRecord;
 
@@ -39,7 +39,7 @@ pub struct AlterIsrOutcome {
     pub topic: TopicId,
     pub partition: PartitionId,
     /// The partition after the change.
-    pub result: Result<Partition, Refusal>,
+    pub result: Result<Partition, Rejection>,
 }
 
 impl Controller {
@@ -47,15 +47,16 @@ impl Controller {
     pub fn alter_partition(
         &mut self,
         request: &AlterPartition,
-    ) -> Decision<Result<Vec<AlterIsrOutcome>, Refusal>> {
-        if let Err(refusal) = self.check_broker_epoch(request.broker, request.epoch) {
-            return Decision::unchanged(Err(refusal));
+    ) -> Decision<Result<Vec<AlterIsrOutcome>, Rejection>> {
+        if let Err(rejection) = self.check_broker_epoch(request.broker, request.epoch) {
+            return Decision::unchanged(Err(rejection));
         }
         let mut records = Vec::new();
         let mut results = Vec::new();
-        for asked in &request.partitions {
-            let result = self.alter_isr(request.broker, asked).map(|record| records.extend(record));
-            results.push((asked.topic, asked.partition, result));
+        for requested in &request.partitions {
+            let result =
+                self.alter_isr(request.broker, requested).map(|record| records.extend(record));
+            results.push((requested.topic, requested.partition, result));
         }
         let moved = |record: &PartitionChangeRecord| {
             record.leader != NO_LEADER_CHANGE && record.leader != request.broker.0
@@ -74,7 +75,7 @@ impl Controller {
                 let result = result.and_then(|()| {
                     // The change completed a reassignment that removed this leader.
                     if moved.contains(&(topic, partition)) {
-                        return Err(Refusal::plain(ErrorKind::NewLeaderElected));
+                        return Err(Rejection::plain(ErrorKind::NewLeaderElected));
                     }
                     let now = self.image.topics().partition(topic, partition);
                     Ok(Partition::clone(now.expect("it was just altered")))
@@ -88,17 +89,17 @@ impl Controller {
     fn alter_isr(
         &self,
         leader: BrokerId,
-        asked: &AlterIsr,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
-        let refuse = |kind| Err(Refusal::plain(kind));
-        let Some(topic) = self.image.topics().get(asked.topic) else {
-            return refuse(ErrorKind::UnknownTopicId);
+        requested: &AlterIsr,
+    ) -> Result<Option<MetadataRecord>, Rejection> {
+        let reject = |kind| Err(Rejection::plain(kind));
+        let Some(topic) = self.image.topics().get(requested.topic) else {
+            return reject(ErrorKind::UnknownTopicId);
         };
-        let Some(partition) = topic.partition(asked.partition) else {
-            return refuse(ErrorKind::UnknownTopicOrPartition);
+        let Some(partition) = topic.partition(requested.partition) else {
+            return reject(ErrorKind::UnknownTopicOrPartition);
         };
-        check_epochs(leader, asked, partition)?;
-        check_isr(leader, asked, partition)?;
+        check_epochs(leader, requested, partition)?;
+        check_isr(leader, requested, partition)?;
         let ineligible = |&(id, epoch): &(BrokerId, i64)| {
             let is_gone =
                 self.image.brokers().get(id).is_none_or(|broker| {
@@ -109,39 +110,47 @@ impl Controller {
             let is_lost = partition.directory_of(id) == Some(directory::LOST);
             is_gone || is_lost && !partition.isr.contains(&id)
         };
-        if asked.isr.iter().any(ineligible) {
-            return refuse(ErrorKind::IneligibleReplica);
+        if requested.isr.iter().any(ineligible) {
+            return reject(ErrorKind::IneligibleReplica);
         }
-        let isr = asked.isr.iter().map(|&(id, _)| id).collect();
-        Ok(self.change(asked.topic, asked.partition, |change, unclean| {
+        let isr = requested.isr.iter().map(|&(id, _)| id).collect();
+        Ok(self.change(requested.topic, requested.partition, |change, unclean| {
             let change = if unclean { change.election(Election::Unclean) } else { change };
-            change.isr(isr).recovery(asked.recovery)
+            change.isr(isr).recovery(requested.recovery)
         }))
     }
 }
 
-fn check_epochs(leader: BrokerId, asked: &AlterIsr, partition: &Partition) -> Result<(), Refusal> {
-    let refuse = |kind| Err(Refusal::plain(kind));
+fn check_epochs(
+    leader: BrokerId,
+    requested: &AlterIsr,
+    partition: &Partition,
+) -> Result<(), Rejection> {
+    let reject = |kind| Err(Rejection::plain(kind));
     // The leader knows a newer epoch than we do, so this controller is no longer the active one.
-    if asked.leader_epoch > partition.leader_epoch
-        || asked.partition_epoch > partition.partition_epoch
+    if requested.leader_epoch > partition.leader_epoch
+        || requested.partition_epoch > partition.partition_epoch
     {
-        return refuse(ErrorKind::NotController);
+        return reject(ErrorKind::NotController);
     }
-    if asked.leader_epoch < partition.leader_epoch {
-        return refuse(ErrorKind::FencedLeaderEpoch);
+    if requested.leader_epoch < partition.leader_epoch {
+        return reject(ErrorKind::FencedLeaderEpoch);
     }
     if partition.leader != Some(leader) {
-        return refuse(ErrorKind::InvalidRequest);
+        return reject(ErrorKind::InvalidRequest);
     }
-    if asked.partition_epoch < partition.partition_epoch {
-        return refuse(ErrorKind::InvalidUpdateVersion);
+    if requested.partition_epoch < partition.partition_epoch {
+        return reject(ErrorKind::InvalidUpdateVersion);
     }
     Ok(())
 }
 
-fn check_isr(leader: BrokerId, asked: &AlterIsr, partition: &Partition) -> Result<(), Refusal> {
-    let ids: Vec<_> = asked.isr.iter().map(|&(id, _)| id).collect();
+fn check_isr(
+    leader: BrokerId,
+    requested: &AlterIsr,
+    partition: &Partition,
+) -> Result<(), Rejection> {
+    let ids: Vec<_> = requested.isr.iter().map(|&(id, _)| id).collect();
     let mut distinct = ids.clone();
     distinct.sort_unstable();
     distinct.dedup();
@@ -150,7 +159,7 @@ fn check_isr(leader: BrokerId, asked: &AlterIsr, partition: &Partition) -> Resul
         || distinct.len() != ids.len()
         || !ids.iter().all(|id| partition.replicas.contains(id))
         || !ids.contains(&leader)
-        || asked.recovery == recovering && ids.len() > 1
-        || asked.recovery == recovering && partition.recovery == LeaderRecovery::Recovered;
-    if wrong { Err(Refusal::plain(ErrorKind::InvalidRequest)) } else { Ok(()) }
+        || requested.recovery == recovering && ids.len() > 1
+        || requested.recovery == recovering && partition.recovery == LeaderRecovery::Recovered;
+    if wrong { Err(Rejection::plain(ErrorKind::InvalidRequest)) } else { Ok(()) }
 }

@@ -11,7 +11,7 @@ use wire::record::metadata::{ConfigRecord, MetadataRecord, UnregisterControllerR
 
 use super::agreement::why_barred;
 use super::notes::{self, Note};
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::image::{ConfigMap, ConfigResource, Image};
 
 /// Whether the node with this id and these log directories was removed for good.
@@ -30,22 +30,22 @@ pub fn is_gone(image: &Image, id: BrokerId) -> bool {
 impl Controller {
     /// Removes a node for good, with its registrations and configs. It must have no replica. A
     /// repeated request succeeds.
-    pub fn remove_node(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
+    pub fn remove_node(&mut self, id: BrokerId) -> Decision<Result<(), Rejection>> {
         if is_gone(&self.image, id) {
             return Decision::unchanged(Ok(()));
         }
         let mut records = match self.unregistration(id) {
             Ok(records) => records,
-            Err(refusal) if id != self.options.node && self.knows(id) => {
-                debug_assert_eq!(refusal.kind, ErrorKind::BrokerIdNotRegistered);
+            Err(rejection) if id != self.options.node && self.knows(id) => {
+                debug_assert_eq!(rejection.kind, ErrorKind::BrokerIdNotRegistered);
                 Vec::new()
             }
-            Err(refusal) => return Decision::unchanged(Err(refusal)),
+            Err(rejection) => return Decision::unchanged(Err(rejection)),
         };
         if let Some((topic, partition, _)) = self.image.topics().partitions_of(id).next() {
             let text = format!("Broker {id} still has a replica of {}-{partition}.", topic.name);
-            let refusal = Refusal::new(ErrorKind::InvalidReplicaAssignment, text);
-            return Decision::unchanged(Err(refusal));
+            let rejection = Rejection::new(ErrorKind::InvalidReplicaAssignment, text);
+            return Decision::unchanged(Err(rejection));
         }
         if self.image.controllers().get(id).is_some()
             && self.metadata_version().has_controller_removal()
@@ -88,9 +88,9 @@ impl Controller {
     ///
     /// # Errors
     /// If [`is_removed`] holds, as of all decisions so far.
-    pub fn check_not_removed(&self, id: BrokerId, directories: &[Uuid]) -> Result<(), Refusal> {
+    pub fn check_not_removed(&self, id: BrokerId, directories: &[Uuid]) -> Result<(), Rejection> {
         match is_removed(&self.image, id, directories) {
-            true => Err(Refusal::new(
+            true => Err(Rejection::new(
                 ErrorKind::InvalidRegistration,
                 format!("Node {id} was removed from the cluster."),
             )),
@@ -104,7 +104,7 @@ impl Controller {
         &self,
         replicas: &[BrokerId],
         present: &[BrokerId],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let rejection = replicas.iter().filter(|id| !present.contains(id)).find_map(|&id| {
             let why = match self.image.is_cordoned(id) {
                 true => "all its log directories are cordoned".to_owned(),
@@ -112,7 +112,7 @@ impl Controller {
             };
             Some(format!("The manual partition assignment includes broker {id}, but {why}."))
         });
-        rejection.map_or(Ok(()), |it| Err(Refusal::new(ErrorKind::InvalidReplicaAssignment, it)))
+        rejection.map_or(Ok(()), |it| Err(Rejection::new(ErrorKind::InvalidReplicaAssignment, it)))
     }
 
     /// Rejects a new `cordoned.log.dirs` while the metadata version cannot express it.
@@ -120,7 +120,7 @@ impl Controller {
         &self,
         before: &ConfigMap,
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let is_set = after.get(cordon::KEY).is_some_and(|it| before.get(cordon::KEY) != Some(it));
         if is_set && !self.metadata_version().has_cordoned_directories() {
             let text = format!(
@@ -128,7 +128,7 @@ impl Controller {
                  4.3-IV0",
                 cordon::KEY
             );
-            return Err(Refusal::new(ErrorKind::InvalidConfig, text));
+            return Err(Rejection::new(ErrorKind::InvalidConfig, text));
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ pub mod quotas;
 mod random;
 pub mod reassign;
 pub mod recovery;
-mod refusal;
+mod rejection;
 pub mod restore;
 mod schema_validation;
 mod sessions;
@@ -63,7 +63,7 @@ use wire::primitives::Uuid;
 
 pub use self::random::Random;
 use self::recovery::Reports;
-pub use self::refusal::{ErrorKind, Refusal};
+pub use self::rejection::{ErrorKind, Rejection};
 use self::sessions::Sessions;
 use crate::features::{ELR_VERSION, MetadataVersion};
 use crate::image::{Image, Topic, directory};
@@ -304,9 +304,9 @@ impl Controller {
         }
     }
 
-    fn check_broker_epoch(&self, broker: BrokerId, epoch: i64) -> Result<(), Refusal> {
+    fn check_broker_epoch(&self, broker: BrokerId, epoch: i64) -> Result<(), Rejection> {
         let Some(known) = self.image.brokers().get(broker) else {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::StaleBrokerEpoch,
                 format!("No broker registration found for broker id {broker}"),
             ));
@@ -314,7 +314,7 @@ impl Controller {
         if known.epoch == epoch {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(Rejection::new(
             ErrorKind::StaleBrokerEpoch,
             format!("Expected broker epoch {}, but got broker epoch {epoch}", known.epoch),
         ))

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_kafkas() {
+    fn rejections_are_kafkas() {
         let mut zero = || 0;
         let mut random = Random::new(&mut zero);
         let one = [broker(1, None, false)];

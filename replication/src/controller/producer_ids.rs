@@ -3,7 +3,7 @@
 use engine::ids::{BrokerId, ProducerId};
 use wire::record::metadata::{MetadataRecord, ProducerIdsRecord};
 
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 
 /// A block of producer ids that only one broker hands out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,13 +20,13 @@ impl Controller {
         &mut self,
         broker: BrokerId,
         epoch: i64,
-    ) -> Decision<Result<ProducerIdBlock, Refusal>> {
-        if let Err(refusal) = self.check_broker_epoch(broker, epoch) {
-            return Decision::unchanged(Err(refusal));
+    ) -> Decision<Result<ProducerIdBlock, Rejection>> {
+        if let Err(rejection) = self.check_broker_epoch(broker, epoch) {
+            return Decision::unchanged(Err(rejection));
         }
         let first = self.image.next_producer_id().unwrap_or(ProducerId(0));
         let Some(next) = first.0.checked_add(i64::from(BLOCK_LEN)) else {
-            return Decision::unchanged(Err(Refusal::new(
+            return Decision::unchanged(Err(Rejection::new(
                 ErrorKind::UnknownServerError,
                 "Exhausted all producerIds as the next block's end producerId has exceeded the \
                  int64 type limit",

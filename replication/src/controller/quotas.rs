@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use wire::record::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX};
 use crate::image::QuotaEntity;
 
 /// Quotas to set and to remove.
@@ -26,7 +26,7 @@ pub struct QuotaChange {
 }
 
 /// The result for one entity.
-pub type QuotaAltered = Result<(), Refusal>;
+pub type QuotaAltered = Result<(), Rejection>;
 
 impl Controller {
     /// Sets and removes quotas. Unchanged values are not written again.
@@ -66,40 +66,40 @@ impl Controller {
 }
 
 impl QuotaChange {
-    fn check(&self) -> Result<(), Refusal> {
-        let refuse = |text: String| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+    fn check(&self) -> Result<(), Rejection> {
+        let reject = |text: String| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         if self.entity.is_empty() {
-            return refuse("Invalid empty client quota entity".to_owned());
+            return reject("Invalid empty client quota entity".to_owned());
         }
         for (at, (kind, name)) in self.entity.iter().enumerate() {
             if !matches!(kind.as_str(), USER | CLIENT | IP) {
-                return refuse(format!("Unhandled client quota entity type: {kind}"));
+                return reject(format!("Unhandled client quota entity type: {kind}"));
             }
             if self.entity[..at].iter().any(|(other, _)| other == kind) {
-                return refuse(format!("The entity type {kind} appears twice"));
+                return reject(format!("The entity type {kind} appears twice"));
             }
             match name.as_deref() {
-                Some("") => return refuse(format!("Empty {kind} not supported")),
+                Some("") => return reject(format!("Empty {kind} not supported")),
                 Some(name) if name.len() > STRING_LEN_MAX => {
-                    return refuse(format!("The name of the {kind} is too long"));
+                    return reject(format!("The name of the {kind} is too long"));
                 }
                 // Accept only addresses. Kafka resolves a host name and limits the address that it
                 // had at that time.
                 Some(name) if kind == IP && name.parse::<IpAddr>().is_err() => {
-                    return refuse(format!("{name} is not a valid IP"));
+                    return reject(format!("{name} is not a valid IP"));
                 }
                 _ => {}
             }
         }
         let is_ip = self.entity.iter().any(|(kind, _)| kind == IP);
         if is_ip && self.entity.len() > 1 {
-            return refuse("An ip entity must have no user and no client-id".to_owned());
+            return reject("An ip entity must have no user and no client-id".to_owned());
         }
         self.limits.iter().try_for_each(|(key, limit)| check_limit(is_ip, key, *limit))
     }
 }
 
-fn check_limit(is_ip: bool, key: &str, limit: Option<f64>) -> Result<(), Refusal> {
+fn check_limit(is_ip: bool, key: &str, limit: Option<f64>) -> Result<(), Rejection> {
     let keys = if is_ip { KEYS_OF_IPS } else { KEYS };
     let text = match (keys.iter().find(|(name, _)| *name == key), limit) {
         (None, _) => {
@@ -116,7 +116,7 @@ fn check_limit(is_ip: bool, key: &str, limit: Option<f64>) -> Result<(), Refusal
         }
         (Some(_), Some(_)) => return Ok(()),
     };
-    Err(Refusal::new(ErrorKind::InvalidRequest, text))
+    Err(Rejection::new(ErrorKind::InvalidRequest, text))
 }
 
 const USER: &str = "user";

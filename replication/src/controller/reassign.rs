@@ -8,7 +8,7 @@ use cold::BTreeSet;
 use engine::ids::{BrokerId, PartitionId};
 
 use super::change::Election;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::image::{Partition, Topic};
 use crate::record::MetadataRecord;
 
@@ -35,7 +35,7 @@ pub struct Reassign {
 pub struct ReassignOutcome {
     pub topic: String,
     pub partition: PartitionId,
-    pub result: Result<(), Refusal>,
+    pub result: Result<(), Rejection>,
 }
 
 /// A reassignment in progress.
@@ -59,10 +59,10 @@ impl Controller {
     ) -> Decision<Vec<ReassignOutcome>> {
         let mut records = Vec::new();
         let mut outcomes = Vec::new();
-        for asked in &request.partitions {
-            let result = self.reassign(asked, request.allow_replication_factor_change);
+        for requested in &request.partitions {
+            let result = self.reassign(requested, request.allow_replication_factor_change);
             let result = result.map(|record| records.extend(record));
-            let (topic, partition) = (asked.topic.clone(), asked.partition);
+            let (topic, partition) = (requested.topic.clone(), requested.partition);
             outcomes.push(ReassignOutcome { topic, partition, result });
         }
         self.decide(records, outcomes)
@@ -98,18 +98,18 @@ impl Controller {
 
     fn reassign(
         &self,
-        asked: &Reassign,
+        requested: &Reassign,
         allow_factor_change: bool,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
-        let unknown = |text| Refusal::new(ErrorKind::UnknownTopicOrPartition, text);
-        let (name, id) = (&asked.topic, asked.partition);
+    ) -> Result<Option<MetadataRecord>, Rejection> {
+        let unknown = |text| Rejection::new(ErrorKind::UnknownTopicOrPartition, text);
+        let (name, id) = (&requested.topic, requested.partition);
         let topic = self.image.topics().named(name);
         let topic =
             topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
         let partition = topic
             .partition(id)
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{id}.")))?;
-        match &asked.replicas {
+        match &requested.replicas {
             Some(target) => self.move_to(topic, id, partition, target, allow_factor_change),
             None => self.cancel(topic, id, partition),
         }
@@ -122,12 +122,12 @@ impl Controller {
         partition: &Partition,
         target: &[BrokerId],
         allow_factor_change: bool,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
+    ) -> Result<Option<MetadataRecord>, Rejection> {
         self.check_assignment(target, None)?;
         self.check_accepted(target, &partition.replicas)?;
         let present = original_replicas(partition).len();
         if !allow_factor_change && target.len() != present {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorKind::InvalidReplicationFactor,
                 format!("The replication factor is changed from {present} to {}", target.len()),
             ));
@@ -157,11 +157,11 @@ impl Controller {
         topic: &Topic,
         id: PartitionId,
         partition: &Partition,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
+    ) -> Result<Option<MetadataRecord>, Rejection> {
         if !partition.is_reassigning() {
-            return Err(Refusal::plain(ErrorKind::NoReassignmentInProgress));
+            return Err(Rejection::plain(ErrorKind::NoReassignmentInProgress));
         }
-        let invalid = |text: String| Refusal::new(ErrorKind::InvalidReplicaAssignment, text);
+        let invalid = |text: String| Rejection::new(ErrorKind::InvalidReplicaAssignment, text);
         let replicas = original_replicas(partition);
         let stays = |broker: &BrokerId| !partition.adding.contains(broker);
         let mut isr: Vec<_> = partition.isr.iter().copied().filter(stays).collect();

@@ -11,7 +11,7 @@ use wire::record::backup::{RestoredSetting, RestoredTopic, phase};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord, TopicRecord};
 
 use super::create::{NewTopic, TOO_MANY};
-use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, STRING_LEN_MAX, Turn};
+use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Rejection, STRING_LEN_MAX, Turn};
 use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
 
 mod settings;
@@ -102,7 +102,7 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &RestoreStep,
-    ) -> Decision<Result<Vec<String>, Refusal>> {
+    ) -> Decision<Result<Vec<String>, Rejection>> {
         let before = self.mark();
         match self.restore_step(turn, request) {
             Ok(decision) if !request.validate_only => decision.map(Ok),
@@ -117,7 +117,7 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &RestoreStep,
-    ) -> Result<Decision<Vec<String>>, Refusal> {
+    ) -> Result<Decision<Vec<String>>, Rejection> {
         if (phase::UNDELETE_BEGUN..=phase::UNDELETE_ENDED).contains(&request.phase) {
             return self.undelete_step(turn, request);
         }
@@ -129,7 +129,7 @@ impl Controller {
         }
         let partitions: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
         if partitions > NEW_PARTITIONS_MAX {
-            return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
+            return Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY));
         }
         let (mut decision, mut rejections) = (self.decide(records, ()), Vec::new());
         for setting in &request.settings {
@@ -137,17 +137,18 @@ impl Controller {
             decision = decision.then(restored.map(|outcome| rejections.extend(outcome.err())));
         }
         for topic in &request.topics {
-            let records = self.restore_topic(turn, topic, &mut rejections).map_err(|refusal| {
-                Refusal::new(refusal.kind, format!("topic {}: {refusal}", topic.name))
-            })?;
+            let records =
+                self.restore_topic(turn, topic, &mut rejections).map_err(|rejection| {
+                    Rejection::new(rejection.kind, format!("topic {}: {rejection}", topic.name))
+                })?;
             decision = decision.then(self.decide(records, ()));
         }
         Ok(decision.map(|()| rejections))
     }
 
     /// Checks that the step may follow the earlier ones. Returns the record of the new state.
-    fn enter_phase(&self, request: &RestoreStep) -> Result<Option<MetadataRecord>, Refusal> {
-        let reject = |text: &str| Err(Refusal::new(ErrorKind::InvalidRequest, text.to_owned()));
+    fn enter_phase(&self, request: &RestoreStep) -> Result<Option<MetadataRecord>, Rejection> {
+        let reject = |text: &str| Err(Rejection::new(ErrorKind::InvalidRequest, text.to_owned()));
         let RestoreStep { is_drill, with_unlisted, phase, .. } = *request;
         let next = Restore { source: request.source.clone(), is_drill, with_unlisted, phase };
         let adds = !request.topics.is_empty() || !request.settings.is_empty();
@@ -177,8 +178,8 @@ impl Controller {
         Ok(Some(note(STATE.to_owned(), Some(next.text()))))
     }
 
-    fn check_restorable(&self) -> Result<(), Refusal> {
-        let reject = |text: String| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+    fn check_restorable(&self) -> Result<(), Rejection> {
+        let reject = |text: String| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         for broker in self.image.brokers().iter() {
             if !broker.serves_tiers() {
                 return reject(format!(
@@ -202,19 +203,19 @@ impl Controller {
         turn: &mut Turn<'_>,
         topic: &RestoredTopic,
         rejections: &mut Vec<String>,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         let (id, name) = (TopicId(topic.topic_id), &topic.name);
         match self.image.topics().get(id) {
             Some(known) if *known.name == **name => {
                 return self.check_repeated(topic).map(|()| Vec::new());
             }
             None if !id.0.is_zero() && id.0 != wire::primitives::Uuid::ONE => {}
-            _ => return Err(Refusal::new(ErrorKind::InvalidRequest, "its id is taken")),
+            _ => return Err(Rejection::new(ErrorKind::InvalidRequest, "its id is taken")),
         }
         if self.image.topics().named(name).is_some() {
             let text =
                 "this cluster has another topic of that name; stop its clients and delete it";
-            return Err(Refusal::new(ErrorKind::TopicAlreadyExists, text));
+            return Err(Rejection::new(ErrorKind::TopicAlreadyExists, text));
         }
         self.check_name(name)?;
         let configs = self.restored_configs(topic, rejections)?;
@@ -230,7 +231,7 @@ impl Controller {
         for ((index, mut partition), restored) in (0..).zip(placed).zip(&topic.partitions) {
             if !restored.start.is_ascii() || !(0..=EPOCH_MAX).contains(&restored.leader_epoch) {
                 let text = format!("the start of partition {index} is malformed");
-                return Err(Refusal::new(ErrorKind::InvalidRequest, text));
+                return Err(Rejection::new(ErrorKind::InvalidRequest, text));
             }
             partition.leader_epoch = LeaderEpoch(restored.leader_epoch);
             self.make_absent_replicas_eligible(&mut partition, min_isr);
@@ -245,7 +246,7 @@ impl Controller {
     }
 
     /// A topic keeps what an earlier attempt gave it. So a repeated restore must not promise more.
-    fn check_repeated(&self, topic: &RestoredTopic) -> Result<(), Refusal> {
+    fn check_repeated(&self, topic: &RestoredTopic) -> Result<(), Rejection> {
         let id = TopicId(topic.topic_id);
         let has_same_logs = (0..).zip(&topic.partitions).all(|(index, it)| {
             start_of(&self.image, id, PartitionId(index)).unwrap_or_default() == it.start
@@ -260,7 +261,7 @@ impl Controller {
         let text = "an earlier attempt has restored it with other offsets or another retention; repeat \
                     the same options, or start an empty cluster, as a drill must once the original has \
                     uploaded more";
-        Err(Refusal::new(ErrorKind::InvalidRequest, text))
+        Err(Rejection::new(ErrorKind::InvalidRequest, text))
     }
 
     /// The topic's configs, without those that this release does not know.
@@ -268,7 +269,7 @@ impl Controller {
         &self,
         topic: &RestoredTopic,
         rejections: &mut Vec<String>,
-    ) -> Result<ConfigMap, Refusal> {
+    ) -> Result<ConfigMap, Rejection> {
         let mut sent = Vec::new();
         for config in &topic.configs {
             let key = config::keys::topic_key(&config.name);

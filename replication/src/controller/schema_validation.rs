@@ -3,7 +3,7 @@
 
 use config::TopicConfig;
 
-use super::{Controller, ErrorKind, Refusal};
+use super::{Controller, ErrorKind, Rejection};
 use crate::features::{SERVES_REGISTRY, VALIDATES_SCHEMAS};
 use crate::image::ConfigMap;
 use crate::names;
@@ -14,7 +14,7 @@ impl Controller {
         topic: &str,
         before: &ConfigMap,
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let [was_on, is_on] =
             [before, after].map(|it| TopicConfig::schema_validation_of(it).parts());
         if was_on.into_iter().zip(is_on).all(|(was_on, is_on)| was_on || !is_on) {
@@ -35,7 +35,7 @@ impl Controller {
             ),
             None => return Ok(()),
         };
-        Err(Refusal::new(ErrorKind::InvalidConfig, why))
+        Err(Rejection::new(ErrorKind::InvalidConfig, why))
     }
 
     /// Rejects a change of configs with which retention would begin to delete schemas.
@@ -44,7 +44,7 @@ impl Controller {
         topic: &str,
         before: &ConfigMap,
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let deletes =
             |it: &ConfigMap| TopicConfig::effective(&self.config, it).cleanup_policy.delete;
         match topic == names::SCHEMAS && deletes(after) && !deletes(before) {
@@ -55,7 +55,7 @@ impl Controller {
     }
 
     /// Rejects a change that takes from `topic` what a broker's schema registry `needs`.
-    pub(super) fn keep_schemas(&self, topic: &str, needs: &str) -> Result<(), Refusal> {
+    pub(super) fn keep_schemas(&self, topic: &str, needs: &str) -> Result<(), Rejection> {
         let serving =
             self.image.brokers().iter().find(|it| it.features.contains_key(SERVES_REGISTRY));
         let Some(broker) = serving.filter(|_| topic == names::SCHEMAS) else {
@@ -66,6 +66,6 @@ impl Controller {
              first remove odradek.registry.listener from every broker.",
             broker.id
         );
-        Err(Refusal::new(ErrorKind::PolicyViolation, why))
+        Err(Rejection::new(ErrorKind::PolicyViolation, why))
     }
 }

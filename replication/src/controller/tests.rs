@@ -124,11 +124,11 @@ impl World {
         self.turn(|c, turn| c.create_topics(turn, &request)).outcome
     }
 
-    fn refused(&mut self, topic: NewTopic) -> (ErrorKind, String) {
+    fn rejected(&mut self, topic: NewTopic) -> (ErrorKind, String) {
         let before = self.controller.image().clone();
         let outcome = self.create(vec![topic]).remove(0);
-        assert_eq!(*self.controller.image(), before, "a refused topic changes nothing");
-        parts(outcome.result.expect_err("refused"))
+        assert_eq!(*self.controller.image(), before, "a rejected topic changes nothing");
+        parts(outcome.result.expect_err("rejected"))
     }
 
     fn partition(&self, topic: &str, id: i32) -> Partition {
@@ -141,8 +141,8 @@ impl World {
     }
 }
 
-fn parts(refusal: Refusal) -> (ErrorKind, String) {
-    (refusal.kind, refusal.message.unwrap_or_default())
+fn parts(rejection: Rejection) -> (ErrorKind, String) {
+    (rejection.kind, rejection.message.unwrap_or_default())
 }
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
@@ -163,7 +163,7 @@ fn ids(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 #[test]
-fn refusals_of_new_topics_are_kafkas() {
+fn rejections_of_new_topics_are_kafkas() {
     use ErrorKind::*;
     let mut world = World::new(1);
     assert!(world.create(vec![topic("p.one", 1, 1)])[0].result.is_ok());
@@ -251,7 +251,7 @@ fn refusals_of_new_topics_are_kafkas() {
         ),
     ];
     for (request, kind, text) in cases {
-        assert_eq!(world.refused(request.clone()), (kind, text), "{request:?}");
+        assert_eq!(world.rejected(request.clone()), (kind, text), "{request:?}");
     }
 }
 
@@ -259,7 +259,7 @@ fn refusals_of_new_topics_are_kafkas() {
 fn a_topic_named_twice_is_not_created() {
     let mut world = World::new(1);
     let outcomes = world.create(vec![topic("a", 1, 1), topic("b", 1, 1), topic("a", 2, 1)]);
-    let twice = Refusal::new(ErrorKind::InvalidRequest, "Duplicate topic name.");
+    let twice = Rejection::new(ErrorKind::InvalidRequest, "Duplicate topic name.");
     assert_eq!(outcomes.len(), 2);
     assert_eq!(outcomes[0].result, Err(twice));
     assert!(outcomes[1].result.is_ok());
@@ -318,7 +318,7 @@ fn topics_are_deleted_by_name_or_id_but_not_twice() {
             (outcome.name.as_deref().unwrap_or("-").to_owned(), result)
         })
         .collect();
-    let refused = |kind, text: &str| Err((kind, text.to_owned()));
+    let rejected = |kind, text: &str| Err((kind, text.to_owned()));
     use ErrorKind::*;
     assert_eq!(
         told,
@@ -327,19 +327,19 @@ fn topics_are_deleted_by_name_or_id_but_not_twice() {
             ("b".to_owned(), Ok(())),
             (
                 "c".to_owned(),
-                refused(
+                rejected(
                     InvalidRequest,
                     "The provided topic name maps to an ID that was already supplied."
                 )
             ),
-            ("nope".to_owned(), refused(UnknownTopicOrPartition, "")),
-            ("-".to_owned(), refused(UnknownTopicId, "")),
-            ("-".to_owned(), refused(InvalidRequest, "Neither topic name nor id were specified.")),
+            ("nope".to_owned(), rejected(UnknownTopicOrPartition, "")),
+            ("-".to_owned(), rejected(UnknownTopicId, "")),
+            ("-".to_owned(), rejected(InvalidRequest, "Neither topic name nor id were specified.")),
             (
                 "a".to_owned(),
-                refused(InvalidRequest, "You may not specify both topic name and topic id.")
+                rejected(InvalidRequest, "You may not specify both topic name and topic id.")
             ),
-            ("x".to_owned(), refused(InvalidRequest, "Duplicate topic name.")),
+            ("x".to_owned(), rejected(InvalidRequest, "Duplicate topic name.")),
         ]
     );
     assert_eq!(world.controller.image().topics().len(), 1, "c stays");
@@ -356,31 +356,31 @@ fn partitions_only_come() {
         let decision = world.turn(|c, turn| c.create_partitions(turn, &request));
         decision.outcome.into_iter().next().expect("one").result.map_err(parts)
     };
-    let refused = |kind, text: &str| Err((kind, text.to_owned()));
+    let rejected = |kind, text: &str| Err((kind, text.to_owned()));
     use ErrorKind::*;
-    assert_eq!(grow(2, None), refused(InvalidPartitions, "Topic already has 2 partition(s)."));
+    assert_eq!(grow(2, None), rejected(InvalidPartitions, "Topic already has 2 partition(s)."));
     assert_eq!(
         grow(-5, None),
-        refused(
+        rejected(
             InvalidPartitions,
             "The topic t currently has 2 partition(s); -5 would not be an increase."
         )
     );
     assert_eq!(
         grow(4, Some(&[&[1]])),
-        refused(
+        rejected(
             InvalidReplicaAssignment,
             "Attempted to add 2 additional partition(s), but only 1 assignment(s) were specified."
         )
     );
     assert_eq!(
         grow(3, Some(&[&[1, 2]])),
-        refused(
+        rejected(
             InvalidReplicaAssignment,
             "The manual partition assignment includes broker 2, but no such broker is registered."
         )
     );
-    assert_eq!(grow(i32::MAX, None), refused(PolicyViolation, create::TOO_MANY));
+    assert_eq!(grow(i32::MAX, None), rejected(PolicyViolation, create::TOO_MANY));
     assert_eq!(grow(3, Some(&[&[1]])), Ok(()));
     assert_eq!(grow(5, None), Ok(()));
     assert_eq!(world.partition("t", 4).leader, Some(BrokerId(1)));
@@ -388,7 +388,7 @@ fn partitions_only_come() {
     let request = CreatePartitions { topics: vec![nope.clone(), nope], validate_only: false };
     let outcomes = world.turn(|c, turn| c.create_partitions(turn, &request)).outcome;
     assert_eq!(outcomes.len(), 1);
-    assert_eq!(outcomes[0].result, Err(Refusal::new(InvalidRequest, "Duplicate topic name.")));
+    assert_eq!(outcomes[0].result, Err(Rejection::new(InvalidRequest, "Duplicate topic name.")));
 }
 
 fn alter(resource: ConfigResource, operations: &[(&str, i8, Option<&str>)]) -> AlterConfigs {
@@ -416,7 +416,7 @@ fn the_controller_changes_the_configs_of_other_brokers() {
 }
 
 #[test]
-fn refusals_of_configs_are_kafkas() {
+fn rejections_of_configs_are_kafkas() {
     use ErrorKind::*;
     let mut world = World::new(1);
     world.create(vec![topic("t", 1, 1)]);
@@ -597,12 +597,12 @@ fn refusals_of_configs_are_kafkas() {
         let decision = world.controller.alter_configs(&request);
         assert_eq!(decision.records, [], "{key}");
         let result = decision.outcome[0].result.clone();
-        assert_eq!(parts(result.expect_err("refused")), (kind, text.to_owned()));
+        assert_eq!(parts(result.expect_err("rejected")), (kind, text.to_owned()));
     }
     let twice = alter(ConfigResource::topic("t"), &[("a", 0, Some("1")), ("a", 1, None)]);
     let result = world.controller.alter_configs(&twice).outcome.remove(0).result;
     assert_eq!(
-        parts(result.expect_err("refused")),
+        parts(result.expect_err("rejected")),
         (InvalidRequest, "Error due to duplicate config keys".to_owned())
     );
     let one = alter(ConfigResource::topic("t"), &[("retention.ms", 0, Some("1"))]);
@@ -613,7 +613,7 @@ fn refusals_of_configs_are_kafkas() {
     };
     for outcome in world.controller.alter_configs(&both).outcome {
         assert_eq!(
-            parts(outcome.result.expect_err("refused")),
+            parts(outcome.result.expect_err("rejected")),
             (InvalidRequest, "Each resource must appear at most once.".to_owned())
         );
     }
@@ -677,14 +677,14 @@ fn configs_are_written_as_kafka_does() {
 fn registrations_are_checked() {
     let mut world = World::new(1);
     let good = World::registration(2, 9, -1);
-    let mut refused = |request: RegisterBroker| {
+    let mut rejected = |request: RegisterBroker| {
         let result = world.turn(|c, turn| c.register_broker(turn, &request)).outcome;
-        parts(result.expect_err("refused"))
+        parts(result.expect_err("rejected"))
     };
     use ErrorKind::*;
     let other = RegisterBroker { cluster_id: "x".to_owned(), ..good.clone() };
     assert_eq!(
-        refused(other),
+        rejected(other),
         (InconsistentClusterId, format!("Expected cluster ID {CLUSTER}, but got cluster ID x"))
     );
     let directories =
@@ -698,16 +698,16 @@ fn registrations_are_checked() {
             format!("Broker 1 is already registered with directory {}", World::directory(1)),
         ),
     ] {
-        assert_eq!(refused(directories(ids)), (InvalidRegistration, text));
+        assert_eq!(rejected(directories(ids)), (InvalidRegistration, text));
     }
     let rack = Some("x".repeat(40_000));
-    assert_eq!(refused(RegisterBroker { rack, ..good.clone() }).0, InvalidRegistration);
+    assert_eq!(rejected(RegisterBroker { rack, ..good.clone() }).0, InvalidRegistration);
     let without = |name: &str| RegisterBroker {
         features: good.features.iter().filter(|(other, _)| other != name).cloned().collect(),
         ..good.clone()
     };
     assert_eq!(
-        refused(without("metadata.version")),
+        rejected(without("metadata.version")),
         (InvalidRegistration, "Request features do not contain 'metadata.version'".to_owned())
     );
     for (name, level) in [("transaction.version", 2), ("kraft.version", 1)] {
@@ -715,11 +715,11 @@ fn registrations_are_checked() {
             "Unable to register because the broker does not support finalized version {level} of \
              {name}. The broker wants a version between 0 and 0, inclusive."
         );
-        assert_eq!(refused(without(name)), (UnsupportedVersion, text));
+        assert_eq!(rejected(without(name)), (UnsupportedVersion, text));
     }
     // Use other directories: with the same ones it would count as a restart of the same broker.
     let twin = RegisterBroker { directories: vec![Uuid([7; 16])], ..World::registration(1, 2, -1) };
-    assert_eq!(refused(twin).0, DuplicateBrokerRegistration);
+    assert_eq!(rejected(twin).0, DuplicateBrokerRegistration);
     assert_eq!(
         world.controller.heartbeat_with_epoch(BrokerId(1), 99),
         (StaleBrokerEpoch, "Expected broker epoch 12, but got broker epoch 99".to_owned())
@@ -778,7 +778,7 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
     // The broker returns as a new incarnation, then rejoins the ISR at its leader's request.
     let epoch = world.start_broker(1, 2, -1);
     let before = world.partition("t", 0);
-    let asked = AlterIsr {
+    let requested = AlterIsr {
         topic: world.topic_id("t"),
         partition: PartitionId(0),
         leader_epoch: before.leader_epoch,
@@ -787,15 +787,18 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
         recovery: LeaderRecovery::Recovered,
     };
     let leader = world.beat(2);
-    let ask = |world: &mut World, asked: AlterIsr| {
-        let request =
-            AlterPartition { broker: leader.broker, epoch: leader.epoch, partitions: vec![asked] };
+    let send_request = |world: &mut World, requested: AlterIsr| {
+        let request = AlterPartition {
+            broker: leader.broker,
+            epoch: leader.epoch,
+            partitions: vec![requested],
+        };
         let outcome = world.controller.alter_partition(&request).outcome.expect("known broker");
-        outcome.into_iter().next().expect("one").result.map_err(|refusal| refusal.kind)
+        outcome.into_iter().next().expect("one").result.map_err(|rejection| rejection.kind)
     };
     use ErrorKind::*;
     let wrong = |change: fn(&mut AlterIsr)| {
-        let mut wrong = asked.clone();
+        let mut wrong = requested.clone();
         change(&mut wrong);
         wrong
     };
@@ -811,9 +814,9 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
         (wrong(|a| a.recovery = LeaderRecovery::Recovering), InvalidRequest),
         (wrong(|a| a.isr[2].1 -= 1), IneligibleReplica),
     ] {
-        assert_eq!(ask(&mut world, request), Err(kind));
+        assert_eq!(send_request(&mut world, request), Err(kind));
     }
-    let altered = ask(&mut world, asked.clone()).expect("altered");
+    let altered = send_request(&mut world, requested.clone()).expect("altered");
     assert_eq!(altered.isr, ids(&[2, 3, 1]));
     assert_eq!(altered.partition_epoch, before.partition_epoch + 1);
 
@@ -867,7 +870,7 @@ fn the_own_broker_restarts_at_once_and_leads_in_a_new_epoch() {
         assert_eq!(partition.recovery, recovery);
         let id = world.topic_id("t");
         let beat = world.beat(1);
-        let asked = |partition: PartitionId, state: &Partition| AlterIsr {
+        let requested = |partition: PartitionId, state: &Partition| AlterIsr {
             topic: id,
             partition,
             leader_epoch: state.leader_epoch,
@@ -875,7 +878,7 @@ fn the_own_broker_restarts_at_once_and_leads_in_a_new_epoch() {
             isr: vec![(BrokerId(1), beat.epoch)],
             recovery: LeaderRecovery::Recovered,
         };
-        let partitions = vec![asked(PartitionId(0), &partition)];
+        let partitions = vec![requested(PartitionId(0), &partition)];
         let request = AlterPartition { broker: BrokerId(1), epoch: beat.epoch, partitions };
         let outcome = world.controller.alter_partition(&request);
         assert_eq!(outcome.records.len(), usize::from(!clean), "it has recovered");
@@ -915,7 +918,7 @@ fn elections_that_cannot_be() {
         (ElectionKind::Unclean, EligibleLeadersNotAvailable),
     ] {
         let outcome = world.controller.elect_leaders(kind, Some(&one)).outcome.remove(0);
-        assert_eq!(outcome.result, Err(Refusal::plain(error)));
+        assert_eq!(outcome.result, Err(Rejection::plain(error)));
     }
     assert_eq!(world.controller.elect_leaderless(10).records, []);
 }
@@ -937,26 +940,26 @@ fn reassignments_start_are_listed_and_cancelled() {
         decision.outcome.into_iter().next().expect("one").result.map_err(parts)
     };
     use ErrorKind::*;
-    let refused = |kind, text: &str| Err((kind, text.to_owned()));
-    assert_eq!(alter(0, None, true), refused(NoReassignmentInProgress, ""));
+    let rejected = |kind, text: &str| Err((kind, text.to_owned()));
+    assert_eq!(alter(0, None, true), rejected(NoReassignmentInProgress, ""));
     assert_eq!(
         alter(9, Some(&[1]), true),
-        refused(UnknownTopicOrPartition, "Unable to find partition t:9.")
+        rejected(UnknownTopicOrPartition, "Unable to find partition t:9.")
     );
     assert_eq!(
         alter(7, Some(&[1]), true),
-        refused(UnknownTopicOrPartition, "Unable to find a topic named nope.")
+        rejected(UnknownTopicOrPartition, "Unable to find a topic named nope.")
     );
     assert_eq!(
         alter(0, Some(&[9]), true),
-        refused(
+        rejected(
             InvalidReplicaAssignment,
             "The manual partition assignment includes broker 9, but no such broker is registered."
         )
     );
     assert_eq!(
         alter(0, Some(&[1]), false),
-        refused(InvalidReplicationFactor, "The replication factor is changed from 2 to 1")
+        rejected(InvalidReplicationFactor, "The replication factor is changed from 2 to 1")
     );
     assert_eq!(alter(0, Some(&[1, 2]), true), Ok(()));
     assert_eq!(alter(0, Some(&[1, 3]), false), Ok(()));
@@ -1002,7 +1005,7 @@ fn replicas_tell_their_directories() {
         .outcome
         .expect("known broker")
         .into_iter()
-        .map(|outcome| outcome.result.map_err(|refusal| refusal.kind))
+        .map(|outcome| outcome.result.map_err(|rejection| rejection.kind))
         .collect();
     assert_eq!(results, [Ok(()), Ok(()), Err(ErrorKind::UnknownTopicOrPartition)]);
     assert_eq!(world.partition("t", 0).directory_of(BrokerId(1)), Some(dirs[1]));
@@ -1017,7 +1020,7 @@ fn replicas_tell_their_directories() {
 }
 
 #[test]
-fn unknown_levels_refuse_to_start_by_name() {
+fn unknown_levels_are_rejected_by_name_at_start() {
     use wire::record::metadata::FeatureLevelRecord;
     let world = World::new(0);
     let level = |name: &str, feature_level| -> MetadataRecord {
@@ -1034,7 +1037,7 @@ fn unknown_levels_refuse_to_start_by_name() {
             Offset(9),
             &[],
         );
-        result.map(|_| ()).expect_err("refused").to_string()
+        result.map(|_| ()).expect_err("rejected").to_string()
     };
     assert_eq!(
         start(level("telepathy.version", 1)),
@@ -1103,22 +1106,22 @@ fn adopted_topics_keep_what_they_were() {
     let block = world.turn(|c, _| c.allocate_producer_ids(BrokerId(1), epoch)).outcome;
     assert_eq!(block.expect("a block").first, ProducerId(5001));
 
-    let mut refused = |topics: Vec<AdoptTopic>| {
+    let mut rejected = |topics: Vec<AdoptTopic>| {
         let request = AdoptTopics { topics, producer_id_end: None };
         let before = world.controller.image().clone();
         let outcome = world.turn(|c, turn| c.adopt_topics(turn, &request)).outcome;
-        assert_eq!(*world.controller.image(), before, "a refusal changes nothing");
-        outcome.expect_err("refused").kind
+        assert_eq!(*world.controller.image(), before, "a rejection changes nothing");
+        outcome.expect_err("rejected").kind
     };
-    assert_eq!(refused(vec![topic.clone()]), ErrorKind::TopicAlreadyExists);
+    assert_eq!(rejected(vec![topic.clone()]), ErrorKind::TopicAlreadyExists);
     let renamed = AdoptTopic { name: "new".to_owned(), ..topic.clone() };
-    assert_eq!(refused(vec![renamed]), ErrorKind::TopicAlreadyExists, "the id is taken");
+    assert_eq!(rejected(vec![renamed]), ErrorKind::TopicAlreadyExists, "the id is taken");
     let fresh = AdoptTopic { name: "new".to_owned(), id: None, ..topic };
-    assert_eq!(refused(vec![fresh.clone(), fresh.clone()]), ErrorKind::InvalidRequest);
+    assert_eq!(rejected(vec![fresh.clone(), fresh.clone()]), ErrorKind::InvalidRequest);
     let wrong = vec![("retention.ms".to_owned(), "soon".to_owned())];
     let good = AdoptTopic { name: "good".to_owned(), ..fresh.clone() };
     let bad = AdoptTopic { configs: wrong, ..fresh };
-    assert_eq!(refused(vec![good, bad]), ErrorKind::InvalidConfig, "all or none");
+    assert_eq!(rejected(vec![good, bad]), ErrorKind::InvalidConfig, "all or none");
 }
 
 #[test]
@@ -1149,7 +1152,7 @@ fn raise(updates: &[(&str, i16)], direction: Direction) -> UpdateFeatures {
 
 /// The responses match those of Kafka 4.3.1, which knows no `metadata.version` above 30.
 #[test]
-fn refusals_of_feature_levels_are_kafkas() {
+fn rejections_of_feature_levels_are_kafkas() {
     use Direction::*;
     let mut world = World::new(1);
     let before = world.controller.image().clone();
@@ -1238,8 +1241,8 @@ fn refusals_of_feature_levels_are_kafkas() {
         let request = raise(&[(name, level), ("transaction.version", 2)], direction);
         let decision = world.controller.update_features(&request);
         assert_eq!(decision.records, [], "{name}");
-        let refusal = decision.outcome.expect_err("refused");
-        assert_eq!(parts(refusal), (ErrorKind::InvalidUpdateVersion, text.to_owned()));
+        let rejection = decision.outcome.expect_err("rejected");
+        assert_eq!(parts(rejection), (ErrorKind::InvalidUpdateVersion, text.to_owned()));
     }
     assert_eq!(*world.controller.image(), before);
 }
@@ -1275,9 +1278,9 @@ fn feature_levels_go_down_and_up() {
     let off = raise(&[("streams.version", 0)], Direction::SafeDowngrade);
     assert_eq!(world.controller.update_features(&off).outcome, Ok(()));
     let odd = raise(&[("streams.version", 1)], Direction::SafeDowngrade);
-    let refusal = world.controller.update_features(&odd).outcome.expect_err("refused");
+    let rejection = world.controller.update_features(&odd).outcome.expect_err("rejected");
     assert_eq!(
-        parts(refusal).1,
+        parts(rejection).1,
         "Invalid update version 1 for feature streams.version. Can't downgrade to a newer version."
     );
 }
@@ -1285,12 +1288,12 @@ fn feature_levels_go_down_and_up() {
 #[test]
 fn the_controllers_own_broker_stays() {
     let mut world = World::new(2);
-    let refused = world.controller.unregister_broker(BrokerId(1));
-    assert_eq!(parts(refused.outcome.expect_err("refused")).0, ErrorKind::InvalidRequest);
+    let rejected = world.controller.unregister_broker(BrokerId(1));
+    assert_eq!(parts(rejected.outcome.expect_err("rejected")).0, ErrorKind::InvalidRequest);
     assert_eq!(world.controller.unregister_broker(BrokerId(2)).outcome, Ok(()));
-    let refused = world.controller.unregister_broker(BrokerId(2)).outcome.expect_err("refused");
+    let rejected = world.controller.unregister_broker(BrokerId(2)).outcome.expect_err("rejected");
     assert_eq!(
-        parts(refused),
+        parts(rejected),
         (ErrorKind::BrokerIdNotRegistered, "Broker ID 2 is not currently registered".to_owned())
     );
 }

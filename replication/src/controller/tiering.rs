@@ -16,7 +16,7 @@ use engine::ids::{BrokerId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::notes::Note;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 use crate::image::{ConfigMap, ConfigResource, Image};
 
@@ -88,7 +88,7 @@ impl Controller {
         topic: &str,
         before: &ConfigMap,
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let [was_on, is_on] = [before, after].map(TopicConfig::enables_tiering);
         let rejection = match (was_on, is_on) {
             (false, true) if !TopicConfig::can_be_tiered(topic) => {
@@ -104,7 +104,7 @@ impl Controller {
             }),
             _ => None,
         };
-        rejection.map_or(Ok(()), |why| Err(Refusal::new(ErrorKind::InvalidConfig, why)))
+        rejection.map_or(Ok(()), |why| Err(Rejection::new(ErrorKind::InvalidConfig, why)))
     }
 
     /// Rejects a change of configs with which the metadata topic would drop records earlier.
@@ -113,7 +113,7 @@ impl Controller {
         topic: &str,
         before: &ConfigMap,
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if topic != METADATA_TOPIC {
             return Ok(());
         }
@@ -128,7 +128,7 @@ impl Controller {
     }
 
     /// Rejects a `change` of `topic` with which the replicas would lose the list of their remote segments.
-    pub(super) fn keep_remote_metadata(&self, topic: &str, change: &str) -> Result<(), Refusal> {
+    pub(super) fn keep_remote_metadata(&self, topic: &str, change: &str) -> Result<(), Rejection> {
         if topic != METADATA_TOPIC {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl Controller {
              partition, run `odradek tier rebuild`.",
             tiered.name
         );
-        Err(Refusal::new(ErrorKind::PolicyViolation, why))
+        Err(Rejection::new(ErrorKind::PolicyViolation, why))
     }
 
     fn obstacle_to_tiering(&self) -> Option<String> {

@@ -3,7 +3,7 @@
 
 use wire::record::metadata::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
-use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
+use super::{Controller, Decision, ErrorKind, Rejection, STRING_LEN_MAX, Turn};
 use crate::image::DelegationToken;
 
 /// A CreateDelegationToken request. Principals are written as `User:name`.
@@ -76,22 +76,22 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &CreateToken,
-    ) -> Decision<Result<TokenMade, Refusal>> {
-        let refuse = |kind, text: &str| Decision::unchanged(Err(Refusal::new(kind, text)));
+    ) -> Decision<Result<TokenMade, Rejection>> {
+        let reject = |kind, text: &str| Decision::unchanged(Err(Rejection::new(kind, text)));
         if !self.metadata_version().has_delegation_tokens() {
             let text = "Delegation tokens need metadata.version 3.6-IV2 or later";
-            return refuse(ErrorKind::UnsupportedVersion, text);
+            return reject(ErrorKind::UnsupportedVersion, text);
         }
         let mut names = request.renewers.iter().chain([&request.owner, &request.requester]);
         if request.renewers.len() > RENEWERS_MAX || names.any(|name| name.len() > STRING_LEN_MAX) {
-            return refuse(
+            return reject(
                 ErrorKind::InvalidRequest,
                 "The token has too many or too long renewers",
             );
         }
         if self.image.tokens().iter().count() >= TOKENS_MAX {
             let text = "There are too many delegation tokens; expire some that are no longer used";
-            return refuse(ErrorKind::PolicyViolation, text);
+            return reject(ErrorKind::PolicyViolation, text);
         }
         let max_ms = request.now_ms.saturating_add(request.max_ms);
         let expires_ms = request.now_ms.saturating_add(request.hold_ms).min(max_ms);
@@ -109,19 +109,19 @@ impl Controller {
     }
 
     /// Renews or expires a token. Returns its new expiry time in Unix ms.
-    pub fn change_token(&mut self, request: &ChangeToken) -> Decision<Result<i64, Refusal>> {
-        let refuse = |kind| Decision::unchanged(Err(Refusal::plain(kind)));
+    pub fn change_token(&mut self, request: &ChangeToken) -> Decision<Result<i64, Rejection>> {
+        let reject = |kind| Decision::unchanged(Err(Rejection::plain(kind)));
         let known = self.image.tokens().get(&request.id).cloned();
-        let Some(token) = known else { return refuse(ErrorKind::DelegationTokenNotFound) };
+        let Some(token) = known else { return reject(ErrorKind::DelegationTokenNotFound) };
         if !token.is_of(&request.by) {
-            return refuse(ErrorKind::DelegationTokenOwnerMismatch);
+            return reject(ErrorKind::DelegationTokenOwnerMismatch);
         }
         let Some(hold_ms) = request.hold_ms else {
             let record = RemoveDelegationTokenRecord { token_id: request.id.clone() };
             return self.decide(vec![record.into()], Ok(request.now_ms));
         };
         if token.expires_ms <= request.now_ms {
-            return refuse(ErrorKind::DelegationTokenExpired);
+            return reject(ErrorKind::DelegationTokenExpired);
         }
         let expires_ms = request.now_ms.saturating_add(hold_ms).min(token.max_ms);
         self.decide(vec![token.record(expires_ms)], Ok(expires_ms))
@@ -174,7 +174,7 @@ mod tests {
         hold_ms: Option<i64>,
     ) -> Result<i64, ErrorKind> {
         let request = ChangeToken { id: id.to_owned(), by: by.to_owned(), now_ms, hold_ms };
-        world.controller.change_token(&request).outcome.map_err(|refusal| refusal.kind)
+        world.controller.change_token(&request).outcome.map_err(|rejection| rejection.kind)
     }
 
     #[test]

@@ -5,7 +5,7 @@ use config::TopicConfig;
 use wire::record::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
 use super::activate::MIN_ISR;
-use super::{Controller, Decision, ErrorKind, Refusal};
+use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::features::{
     DEPENDENCIES, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SUPPORTED,
 };
@@ -56,14 +56,14 @@ impl Direction {
 
 impl Controller {
     /// Sets feature levels. As in Kafka, a record is written even for an unchanged level.
-    pub fn update_features(&mut self, request: &UpdateFeatures) -> Decision<Result<(), Refusal>> {
+    pub fn update_features(&mut self, request: &UpdateFeatures) -> Decision<Result<(), Rejection>> {
         let mut records = Vec::new();
         for (name, update) in &request.updates {
             match self.update_feature(name, *update, request) {
                 Ok(changed) => records.extend(changed),
                 Err(text) => {
-                    let refusal = Refusal::new(ErrorKind::InvalidUpdateVersion, text);
-                    return Decision::unchanged(Err(refusal));
+                    let rejection = Rejection::new(ErrorKind::InvalidUpdateVersion, text);
+                    return Decision::unchanged(Err(rejection));
                 }
             }
         }
@@ -265,22 +265,22 @@ mod tests {
             let request = UpdateFeatures { updates, validate_only: false };
             world.controller.update_features(&request).outcome
         };
-        let refused = |outcome: Result<(), Refusal>| outcome.expect_err("refused").kind;
+        let rejected = |outcome: Result<(), Rejection>| outcome.expect_err("rejected").kind;
         let controller = &mut world.controller;
         controller.register_controller(&registration(2, 30)).outcome.expect("taken");
-        assert_eq!(refused(raise(&mut world, 33)), ErrorKind::InvalidUpdateVersion);
+        assert_eq!(rejected(raise(&mut world, 33)), ErrorKind::InvalidUpdateVersion);
         let gone = world.controller.unregister_controller(BrokerId(2)).outcome;
-        assert_eq!(refused(gone), ErrorKind::UnsupportedVersion);
+        assert_eq!(rejected(gone), ErrorKind::UnsupportedVersion);
         // The controller registers once more, with a newer version.
         let controller = &mut world.controller;
         controller.register_controller(&registration(2, 33)).outcome.expect("taken");
         assert_eq!(raise(&mut world, 33), Ok(()));
         let controller = &mut world.controller;
         let own = controller.unregister_controller(BrokerId(1)).outcome;
-        assert_eq!(refused(own), ErrorKind::InvalidRequest);
+        assert_eq!(rejected(own), ErrorKind::InvalidRequest);
         assert_eq!(controller.unregister_controller(BrokerId(2)).outcome, Ok(()));
         assert!(controller.image().controllers().get(BrokerId(2)).is_none());
         let again = controller.unregister_controller(BrokerId(2)).outcome;
-        assert_eq!(refused(again), ErrorKind::ControllerIdNotRegistered);
+        assert_eq!(rejected(again), ErrorKind::ControllerIdNotRegistered);
     }
 }

@@ -93,7 +93,7 @@ impl Connection {
         session: Option<i32>,
         supports_synced_offset: bool,
     ) -> Option<CompletedFetch> {
-        let request = self.in_flight.pop_front().expect("an answer has its request");
+        let request = self.in_flight.pop_front().expect("a response has its request");
         self.leader_supports_synced_offset |= supports_synced_offset;
         self.is_new = false;
         match session {

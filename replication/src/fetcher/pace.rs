@@ -25,7 +25,7 @@ pub(super) struct Backlog {
     /// Whether the partition is paced, which means that it waits for its turn to fetch.
     can_wait: bool,
     /// When the last fetch was sent; cleared once the next fetch is scheduled.
-    asked_at: Option<Instant>,
+    requested_at: Option<Instant>,
     turn_at: Instant,
     /// The earliest time of the next fetch, even without clients. A `debt` overrides it.
     not_before: Option<Instant>,
@@ -36,7 +36,7 @@ impl Backlog {
         high_watermark: None,
         debt: 0,
         can_wait: false,
-        asked_at: None,
+        requested_at: None,
         turn_at: Instant::ZERO,
         not_before: None,
     };
@@ -57,8 +57,8 @@ impl Backlog {
         if !self.can_wait {
             return not_before.map(|at| (at, PIECE_BYTES));
         }
-        if let Some(asked_at) = self.asked_at.take() {
-            self.turn_at = drive.book_turn(Work::CatchUp, now, now.since(asked_at));
+        if let Some(requested_at) = self.requested_at.take() {
+            self.turn_at = drive.book_turn(Work::CatchUp, now, now.since(requested_at));
         }
         // The wait ends early if the clients become inactive.
         let turn_at = self.turn_at.min(clients_until);
@@ -86,7 +86,7 @@ impl Backlog {
     /// The partition is paced only while it copies at least twice as fast as producers write; otherwise it
     /// might never catch up. It is not paced near the high watermark either, which it must reach to join the
     /// ISR.
-    pub(super) fn copied(&mut self, asked_at: Instant, from: Offset, to: Offset, high: Offset) {
+    pub(super) fn copied(&mut self, requested_at: Instant, from: Offset, to: Offset, high: Offset) {
         let copied = to.0.saturating_sub(from.0);
         if copied <= 0 {
             return;
@@ -95,9 +95,9 @@ impl Backlog {
         self.debt =
             self.debt.saturating_add(produced.saturating_mul(2)).saturating_sub(copied).max(0);
         self.can_wait = self.debt == 0 && (high.0 - to.0) / LAST_PIECES > copied;
-        self.asked_at = Some(asked_at);
+        self.requested_at = Some(requested_at);
         // This piece has used the time that was set before its request.
-        self.not_before = self.not_before.filter(|at| *at > asked_at);
+        self.not_before = self.not_before.filter(|at| *at > requested_at);
     }
 }
 

@@ -250,23 +250,23 @@ fn user_of(principal: &str) -> &str {
 pub fn matches_no_topic(pattern_type: i8, name: &str) -> bool {
     match (pattern_type, name) {
         (LITERAL, ANY) | (PREFIXED, "." | "..") => false,
-        _ => names::refusal(name).is_some(),
+        _ => names::rejection(name).is_some(),
     }
 }
 
-fn matches_operation(entry: i8, asked: i8) -> bool {
-    entry == ALL || entry == asked
+fn matches_operation(entry: i8, requested: i8) -> bool {
+    entry == ALL || entry == requested
 }
 
-/// Whether permission for the operation `entry` implies permission for `asked`.
-fn implies(entry: i8, asked: i8) -> bool {
+/// Whether permission for the operation `entry` implies permission for `requested`.
+fn implies(entry: i8, requested: i8) -> bool {
     const DESCRIBE: i8 = 8;
     const DESCRIBE_CONFIGS: i8 = 10;
     const ALTER_CONFIGS: i8 = 11;
-    matches_operation(entry, asked)
+    matches_operation(entry, requested)
         // READ, WRITE, DELETE and ALTER imply DESCRIBE.
-        || asked == DESCRIBE && matches!(entry, 3 | 4 | 6 | 7)
-        || asked == DESCRIBE_CONFIGS && entry == ALTER_CONFIGS
+        || requested == DESCRIBE && matches!(entry, 3 | 4 | 6 | 7)
+        || requested == DESCRIBE_CONFIGS && entry == ALTER_CONFIGS
 }
 
 /// The wildcard name, of a literal pattern or of a user.
@@ -312,7 +312,7 @@ mod tests {
         acls
     }
 
-    fn ask<'a>(user: &'a str, operation: i8, resource_name: &'a str) -> AccessQuestion<'a> {
+    fn access<'a>(user: &'a str, operation: i8, resource_name: &'a str) -> AccessQuestion<'a> {
         let host = IpAddr::from([10, 0, 0, 1]);
         AccessQuestion { user, host, operation, resource_type: TOPIC, resource_name }
     }
@@ -338,7 +338,7 @@ mod tests {
             ("d", "anything", Verdict::Unruled),
             ("d", "*x", Verdict::Allowed),
         ] {
-            assert_eq!(acls.decide(&ask(user, READ, name)), verdict, "{user} {name}");
+            assert_eq!(acls.decide(&access(user, READ, name)), verdict, "{user} {name}");
         }
     }
 
@@ -348,11 +348,11 @@ mod tests {
         let entry = Acl::clone(acls.iter().next().expect("one"));
         acls.add(Acl { principal: "Group:ops".into(), ..entry });
         for user in ["", "ops", "Group:ops"] {
-            assert_eq!(acls.decide(&ask(user, READ, "t")), Verdict::Silent, "{user}");
-            assert!(!acls.allow_any(&ask(user, READ, "")), "{user}");
+            assert_eq!(acls.decide(&access(user, READ, "t")), Verdict::Silent, "{user}");
+            assert!(!acls.allow_any(&access(user, READ, "")), "{user}");
         }
         acls.remove(&id(0));
-        assert_eq!(acls.decide(&ask("", READ, "t")), Verdict::Unruled);
+        assert_eq!(acls.decide(&access("", READ, "t")), Verdict::Unruled);
     }
 
     #[test]
@@ -381,7 +381,7 @@ mod tests {
             (DENY, ALL, "t", "b", "10.0.0.2"),
             (DENY, ALL, "t", "b", "example.org"),
         ]);
-        let decide = |user, operation, name| acls.decide(&ask(user, operation, name));
+        let decide = |user, operation, name| acls.decide(&access(user, operation, name));
         assert_eq!(decide("a", READ, "secret-1"), Verdict::Denied);
         assert_eq!(decide("a", DESCRIBE, "secret-1"), Verdict::Allowed);
         assert_eq!(decide("b", READ, "secret-1"), Verdict::Allowed);
@@ -393,7 +393,7 @@ mod tests {
     fn permissions_imply_those_to_describe() {
         const ALTER_CONFIGS: i8 = 11;
         let of = |operation| acls(&[(ALLOW, operation, "t", "a", "*")]);
-        for (given, asked, verdict) in [
+        for (given, requested, verdict) in [
             (READ, DESCRIBE, Verdict::Allowed),
             (7, DESCRIBE, Verdict::Allowed),
             (5, DESCRIBE, Verdict::Silent),
@@ -401,13 +401,17 @@ mod tests {
             (ALTER_CONFIGS, DESCRIBE, Verdict::Silent),
             (DESCRIBE, READ, Verdict::Silent),
         ] {
-            assert_eq!(of(given).decide(&ask("a", asked, "t")), verdict, "{given} {asked}");
+            assert_eq!(
+                of(given).decide(&access("a", requested, "t")),
+                verdict,
+                "{given} {requested}"
+            );
         }
     }
 
     #[test]
     fn any_topic_is_one_that_is_not_denied() {
-        let may_write = |entries: &[_]| acls(entries).allow_any(&ask("a", WRITE, ""));
+        let may_write = |entries: &[_]| acls(entries).allow_any(&access("a", WRITE, ""));
         assert!(!may_write(&[(ALLOW, READ, "t", "a", "*")]));
         assert!(may_write(&[(ALLOW, WRITE, "t…", "*", "*")]));
         let denied = (DENY, WRITE, "t…", "a", "*");
@@ -420,10 +424,10 @@ mod tests {
     fn removed_entries_leave_nothing() {
         let mut all = acls(&[(ALLOW, READ, "t…", "a", "*"), (DENY, READ, "t", "a", "*")]);
         all.remove(&id(1));
-        assert_eq!(all.decide(&ask("a", READ, "t")), Verdict::Allowed);
+        assert_eq!(all.decide(&access("a", READ, "t")), Verdict::Allowed);
         all.remove(&id(0));
         all.remove(&id(0));
-        assert_eq!(all.decide(&ask("a", READ, "t")), Verdict::Unruled);
+        assert_eq!(all.decide(&access("a", READ, "t")), Verdict::Unruled);
         assert_eq!(
             all.index.patterns.values().map(|patterns| patterns.by_name.size()).sum::<usize>(),
             0
@@ -445,7 +449,7 @@ mod tests {
         let started = Instant::now();
         let rounds = 20;
         for name in names.iter().cycle().take(names.len() * rounds) {
-            assert_eq!(acls.decide(&ask("b", READ, name)), Verdict::Allowed);
+            assert_eq!(acls.decide(&access("b", READ, name)), Verdict::Allowed);
         }
         let each = started.elapsed() / u32::try_from(names.len() * rounds).expect("few");
         println!("{each:?} for a look-up");

@@ -100,7 +100,7 @@ fn what_contradicts_the_image_is_named() {
     assert!(error.to_string().ends_with("which does not exist"), "{error}");
     let fence = UnregisterBrokerRecord { broker_id: 1, broker_epoch: 6 };
     assert!(image.replay(&fence.into()).is_err());
-    assert_eq!(image, before, "a refused record changes nothing");
+    assert_eq!(image, before, "a rejected record changes nothing");
 }
 
 #[test]

@@ -82,11 +82,11 @@ pub enum Event<'a> {
         min_insync: u32,
     },
     /// The controller responded to a proposal, or the request failed.
-    Answered {
+    Responded {
         /// [`AlterIsr::partition_epoch`] of the proposal.
         partition_epoch: i32,
         /// The result of the proposal.
-        answer: Answer<'a>,
+        response: Response<'a>,
     },
     /// A timer tick, to be sent every half [`IsrSettings::lag_max`].
     Tick,
@@ -94,7 +94,7 @@ pub enum Event<'a> {
 
 /// The result of an ISR proposal.
 #[derive(Clone, Copy, Debug)]
-pub enum Answer<'a> {
+pub enum Response<'a> {
     /// The controller committed the proposal.
     Committed {
         /// The leader epoch in the response.
@@ -105,7 +105,7 @@ pub enum Answer<'a> {
         isr: &'a [BrokerId],
     },
     /// The proposal was rejected, with Kafka's error code for the partition or the whole request.
-    Refused(i16),
+    Rejected(i16),
     /// The outcome is unknown: the connection broke, or the request timed out.
     Lost,
 }
@@ -270,8 +270,8 @@ impl Isr {
                 self.published(at.now, partition, min_insync);
                 None
             }
-            Event::Answered { partition_epoch, answer } => {
-                self.answered(at, partition_epoch, answer)
+            Event::Responded { partition_epoch, response } => {
+                self.on_response(at, partition_epoch, response)
             }
             Event::Tick => self.remove_laggards(at),
         };
@@ -352,15 +352,20 @@ impl Isr {
         }
     }
 
-    fn answered(&mut self, at: &Moment<'_>, asked: i32, answer: Answer<'_>) -> Option<Proposal> {
-        if asked != self.partition_epoch {
+    fn on_response(
+        &mut self,
+        at: &Moment<'_>,
+        requested: i32,
+        response: Response<'_>,
+    ) -> Option<Proposal> {
+        if requested != self.partition_epoch {
             // Ignore the response: new metadata has already replaced the partition epoch that this proposal
             // was based on.
             return None;
         }
         let mut pending = self.pending.take()?;
-        match answer {
-            Answer::Committed { leader_epoch, partition_epoch, isr } => {
+        match response {
+            Response::Committed { leader_epoch, partition_epoch, isr } => {
                 match leader_epoch == self.leader_epoch {
                     true if partition_epoch > self.partition_epoch => {
                         self.commit(at.now, partition_epoch, isr);
@@ -373,20 +378,20 @@ impl Isr {
                 }
                 None
             }
-            Answer::Refused(code) if NOT_TAKEN.contains(&code) => {
+            Response::Rejected(code) if NOT_TAKEN.contains(&code) => {
                 if pending.is_doubtful {
                     self.doubtful = Some((pending.isr, at.now + IN_FLIGHT_MAX));
                 }
                 None
             }
-            Answer::Refused(code) if OUTDATED.contains(&code) => {
+            Response::Rejected(code) if OUTDATED.contains(&code) => {
                 // Our metadata is stale, so the proposal may have been committed. Keep it pending until new
                 // metadata arrives, so that every proposed member counts for the high watermark.
                 self.pending = Some(pending);
                 None
             }
-            Answer::Refused(_) | Answer::Lost => {
-                pending.is_doubtful |= matches!(answer, Answer::Lost);
+            Response::Rejected(_) | Response::Lost => {
+                pending.is_doubtful |= matches!(response, Response::Lost);
                 let change = self.change(at, &pending.isr);
                 self.pending = Some(pending);
                 Some(Proposal { change, not_before: at.now + RETRY_AFTER })

@@ -19,7 +19,7 @@ pub struct Outbox {
 /// The next action for the sender of AlterPartition requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send these changes, and call [`Outbox::answered`] when the request has completed or failed.
+    /// Send these changes, and call [`Outbox::on_response`] when the request has completed or failed.
     Send(Vec<AlterIsr>),
     /// Poll again at this monotonic time, or when there is a new proposal.
     At(Duration),
@@ -56,9 +56,9 @@ impl Outbox {
     }
 
     /// Marks the request as completed or failed, and returns its changes. The caller passes each
-    /// partition its [`Answer`](super::Answer). An error or loss of the whole request applies to
+    /// partition its [`Response`](super::Response). An error or loss of the whole request applies to
     /// every partition.
-    pub fn answered(&mut self) -> Vec<AlterIsr> {
+    pub fn on_response(&mut self) -> Vec<AlterIsr> {
         std::mem::take(&mut self.under_way)
     }
 }
@@ -94,7 +94,7 @@ mod tests {
         let sent = vec![proposal(1, 5, 0).change, proposal(2, 6, 0).change];
         assert_eq!(outbox.next(now(0)), Step::Send(sent.clone()));
         assert_eq!(outbox.next(now(60)), Step::Wait, "until it is answered");
-        assert_eq!(outbox.answered(), sent);
+        assert_eq!(outbox.on_response(), sent);
         assert_eq!(outbox.next(now(49)), Step::At(now(50)));
         assert_eq!(outbox.next(now(50)), Step::Send(vec![proposal(3, 5, 0).change]));
     }

@@ -96,8 +96,8 @@ impl Leader {
         }))
     }
 
-    fn answer(&mut self, answer: Answer<'_>) -> Effects {
-        self.tell(Event::Answered { partition_epoch: 7, answer })
+    fn respond(&mut self, response: Response<'_>) -> Effects {
+        self.tell(Event::Responded { partition_epoch: 7, response })
     }
 
     fn publish(&mut self, isr: &[BrokerId], partition_epoch: i32) -> Effects {
@@ -168,9 +168,9 @@ fn a_member_counts_from_the_moment_it_is_proposed() {
     // The response is lost, and the retry is rejected because our metadata is stale. So the follower may be
     // in the ISR.
     leader.log_end = 500;
-    let again = leader.answer(Answer::Lost).propose.expect("asked again");
+    let again = leader.respond(Response::Lost).propose.expect("asked again");
     assert_eq!((again.not_before, again.change.partition_epoch), (RETRY_AFTER, 7));
-    assert_eq!(leader.answer(Answer::Refused(95)), Effects::default());
+    assert_eq!(leader.respond(Response::Rejected(95)), Effects::default());
     leader.now = LAG * 3;
     assert_eq!(leader.tell(Event::Tick), Effects::default(), "one proposal at a time");
     assert_eq!(leader.limit(), 100);
@@ -191,8 +191,8 @@ fn a_member_counts_until_its_removal_is_committed() {
     assert_eq!(members(effects.propose), Some(vec![(1, 11)]));
     assert_eq!((effects.acks, leader.limit()), (None, 100));
     let (leader_epoch, partition_epoch) = (LeaderEpoch(4), 8);
-    let committed = Answer::Committed { leader_epoch, partition_epoch, isr: &[ME] };
-    leader.answer(committed);
+    let committed = Response::Committed { leader_epoch, partition_epoch, isr: &[ME] };
+    leader.respond(committed);
     assert_eq!(leader.limit(), ALONE);
     // An older partition epoch is ignored.
     leader.publish(&[ME, TWO], 7);
@@ -200,18 +200,18 @@ fn a_member_counts_until_its_removal_is_committed() {
 }
 
 #[test]
-fn what_is_refused_after_a_lost_answer_may_still_come() {
+fn what_is_rejected_after_a_lost_response_may_still_come() {
     let mut leader = Leader::new(&[ME], 1);
     leader.fetch(TWO, 100, 100);
     leader.active.borrow_mut().remove(&TWO);
     let mut sure = Leader::new(&[ME], 1);
     sure.fetch(TWO, 100, 100);
     sure.active.borrow_mut().remove(&TWO);
-    sure.answer(Answer::Refused(107));
+    sure.respond(Response::Rejected(107));
     assert_eq!(sure.limit(), ALONE, "it was not taken");
 
-    leader.answer(Answer::Lost);
-    leader.answer(Answer::Refused(107));
+    leader.respond(Response::Lost);
+    leader.respond(Response::Rejected(107));
     assert_eq!(leader.limit(), 100, "the first request may be under way");
     leader.now = IN_FLIGHT_MAX;
     leader.tell(Event::Tick);
@@ -227,7 +227,7 @@ fn the_minimum_counts_committed_members_only() {
     assert!(effects.propose.is_some());
     assert_eq!(leader.isr.acks().shortage, few);
     let (leader_epoch, partition_epoch) = (LeaderEpoch(4), 8);
-    leader.answer(Answer::Committed { leader_epoch, partition_epoch, isr: &[ME, TWO] });
+    leader.respond(Response::Committed { leader_epoch, partition_epoch, isr: &[ME, TWO] });
     assert_eq!(leader.isr.acks(), AckLimit { high_watermark: Offset(100), shortage: None });
     // `min.insync.replicas` is capped at the number of replicas.
     let bounded = Leader::new(&[ME, TWO, THREE], 9).isr.acks().shortage;
@@ -382,5 +382,5 @@ fn each_invariant_finds_its_bug() {
 fn invariants_are_checked_after_an_event() {
     let mut leader = Leader::new(&[ME], 1);
     leader.isr.pending = Some(Pending { isr: vec![TWO], is_doubtful: false });
-    leader.answer(Answer::Lost);
+    leader.respond(Response::Lost);
 }

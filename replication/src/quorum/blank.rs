@@ -40,7 +40,7 @@ pub(super) struct Blank {
     /// The voters that this node has heard from, and whose epoch is not newer than its own.
     heard: BTreeSet<BrokerId>,
     /// When to ask the other voters for their epochs again.
-    asks_at: Duration,
+    next_request_at: Duration,
 }
 
 impl Blank {
@@ -131,14 +131,15 @@ impl Quorum {
     }
 
     /// Asks the other voters for their epochs. It uses pre-vote requests, which do not change their state.
-    pub(super) fn ask_for_epochs(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn request_epochs(&mut self, out: &mut Vec<Effect>) {
         if self.needs_epochs()
-            && let Some(blank) = self.blank.as_mut().filter(|blank| blank.asks_at <= self.now)
+            && let Some(blank) =
+                self.blank.as_mut().filter(|blank| blank.next_request_at <= self.now)
         {
-            blank.asks_at = self.now + ASKS_AGAIN;
-            self.ask_for_votes(true, out);
+            blank.next_request_at = self.now + RETRY_BACKOFF;
+            self.request_votes(true, out);
         }
     }
 }
 
-const ASKS_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);

@@ -78,7 +78,7 @@ impl Quorum {
         self.last_epoch = last_epoch.0;
     }
 
-    pub(super) fn fetch_answered(
+    pub(super) fn on_fetch_response(
         &mut self,
         leader: BrokerId,
         epoch: LeaderEpoch,
@@ -95,7 +95,7 @@ impl Quorum {
             self.wait_for_leader(out);
         }
         self.note_heard(leader, out);
-        self.ask_for_epochs(out);
+        self.request_epochs(out);
         self.commit_as_follower(out);
     }
 

@@ -30,7 +30,7 @@ pub enum VoterChange {
 /// Why a change of the voter set is rejected. Each variant's doc names Kafka's error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum VoterRefusal {
+pub enum VoterRejection {
     /// NOT_LEADER_OR_FOLLOWER.
     #[error("this node does not lead the metadata quorum")]
     NotLeader,
@@ -70,14 +70,14 @@ impl Quorum {
         now: Duration,
         log_end: Offset,
         change: VoterChange,
-    ) -> Result<Vec<Effect>, VoterRefusal> {
+    ) -> Result<Vec<Effect>, VoterRejection> {
         self.now = self.now.max(now);
         if let VoterChange::Update(key, voter) = &change
             && self.kraft_version() < 1
         {
             return self.note_told(*key, voter.clone()).map(|()| Vec::new());
         }
-        let State::Leader(leadership) = &self.state else { return Err(VoterRefusal::NotLeader) };
+        let State::Leader(leadership) = &self.state else { return Err(VoterRejection::NotLeader) };
         self.check_voters_committed()?;
         let before = self.promises();
         let mut records = Vec::new();
@@ -91,23 +91,23 @@ impl Quorum {
                 records.push(ControlRecord::KRaftVersion(record));
                 set = self.told_voters(leadership)?;
             }
-            _ if self.kraft_version() < 1 => return Err(VoterRefusal::StaticVoters),
+            _ if self.kraft_version() < 1 => return Err(VoterRejection::StaticVoters),
             VoterChange::Add(key, voter) => {
                 self.may_add(key)?;
                 set.voters.insert(key.id, Voter { directory: key.directory, ..voter });
             }
             VoterChange::Remove(key) => {
                 if !set.has(key) {
-                    return Err(VoterRefusal::NotFound);
+                    return Err(VoterRejection::NotFound);
                 }
                 if set.voters.len() == 1 {
-                    return Err(VoterRefusal::LastVoter);
+                    return Err(VoterRejection::LastVoter);
                 }
                 set.voters.remove(&key.id);
             }
             VoterChange::Update(key, voter) => {
                 if !set.has(key) {
-                    return Err(VoterRefusal::NotFound);
+                    return Err(VoterRejection::NotFound);
                 }
                 let voter = Voter { directory: key.directory, ..voter };
                 if set.voters.insert(key.id, voter.clone()) == Some(voter) {
@@ -130,11 +130,11 @@ impl Quorum {
 
     /// Checks that the current voter set is committed. No change or response may depend on a set
     /// that a later leader can revert.
-    fn check_voters_committed(&self) -> Result<(), VoterRefusal> {
-        let (voters_at, _) = self.voters.last().ok_or(VoterRefusal::NotLeader)?;
+    fn check_voters_committed(&self) -> Result<(), VoterRejection> {
+        let (voters_at, _) = self.voters.last().ok_or(VoterRejection::NotLeader)?;
         match self.leader_high_watermark() {
             Some(committed) if voters_at < committed => Ok(()),
-            _ => Err(VoterRefusal::Busy),
+            _ => Err(VoterRejection::Busy),
         }
     }
 
@@ -143,44 +143,44 @@ impl Quorum {
     ///
     /// # Errors
     /// If the replica is already a voter, or has not been caught up lately.
-    pub fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRefusal> {
-        let State::Leader(leadership) = &self.state else { return Err(VoterRefusal::NotLeader) };
+    pub fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRejection> {
+        let State::Leader(leadership) = &self.state else { return Err(VoterRejection::NotLeader) };
         if self.kraft_version() < 1 {
-            return Err(VoterRefusal::StaticVoters);
+            return Err(VoterRejection::StaticVoters);
         }
         if self.voters().voters.contains_key(&key.id) {
             self.check_voters_committed()?;
-            return Err(VoterRefusal::Duplicate);
+            return Err(VoterRejection::Duplicate);
         }
         let caught_up = leadership.replicas.get(&key).and_then(|found| found.caught_up);
         match caught_up {
             Some(at) if at + CAUGHT_UP_WITHIN >= self.now => Ok(()),
-            _ => Err(VoterRefusal::Behind),
+            _ => Err(VoterRejection::Behind),
         }
     }
 
     /// Stores the details that a voter reports about itself, for the upgrade to `kraft.version` 1.
-    fn note_told(&mut self, key: ReplicaKey, voter: Voter) -> Result<(), VoterRefusal> {
+    fn note_told(&mut self, key: ReplicaKey, voter: Voter) -> Result<(), VoterRejection> {
         let is_voter = self.voters().has(key);
         let State::Leader(leadership) = &mut self.state else {
-            return Err(VoterRefusal::NotLeader);
+            return Err(VoterRejection::NotLeader);
         };
         if !is_voter {
-            return Err(VoterRefusal::NotFound);
+            return Err(VoterRejection::NotFound);
         }
         leadership.told.insert(key.id, Voter { directory: key.directory, ..voter });
         Ok(())
     }
 
     /// The static voters with their reported details. Fails unless all of them have reported.
-    fn told_voters(&self, leadership: &Leadership) -> Result<VoterSet, VoterRefusal> {
+    fn told_voters(&self, leadership: &Leadership) -> Result<VoterSet, VoterRejection> {
         let told = |id: BrokerId| match id == self.config.node {
             true => Some(self.own_voter()),
             false => leadership.told.get(&id).cloned(),
         };
         let ready = |voter: &Voter| !voter.directory.is_zero() && voter.kraft_version.contains(1);
         let voters = self.voters().ids().map(|id| {
-            let voter = told(id).filter(ready).ok_or(VoterRefusal::Silent(id))?;
+            let voter = told(id).filter(ready).ok_or(VoterRejection::Silent(id))?;
             Ok((id, voter))
         });
         Ok(VoterSet { voters: voters.collect::<Result<Vec<_>, _>>()?.into_iter().collect() })

@@ -54,7 +54,7 @@ pub struct VoteRequest {
 
 /// The response to a quorum request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The newest epoch and leader that the responding node knows.
     pub known: Known,
     /// The error, if the request was rejected.

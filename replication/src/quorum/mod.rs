@@ -64,8 +64,8 @@ pub use self::election::{DataVersion, ElectionState, ElectionStateError};
 pub use self::follow::Following;
 pub use self::history::{Probed, Truncation};
 pub use self::lead::Leadership;
-pub use self::membership::{Place, VoterChange, VoterRefusal};
-pub use self::messages::{Answer, Fault, Known, Request, Vote, VoteRequest};
+pub use self::membership::{Place, VoterChange, VoterRejection};
+pub use self::messages::{Fault, Known, Request, Response, Vote, VoteRequest};
 pub use self::recover::{Recovered, StartError};
 pub use self::retention::{RetentionPlan, RetentionPolicy, StoredSnapshot, retain};
 pub use self::snapshot::{SinceSnapshot, Snapshot, SnapshotError, SnapshotId, SnapshotPolicy};
@@ -213,7 +213,7 @@ pub enum Event {
         last_epoch: LeaderEpoch,
     },
     /// Follower: the leader has responded to a Fetch of this node.
-    FetchAnswered {
+    FetchResponded {
         /// The leader that responded.
         leader: BrokerId,
         /// The leader's epoch.
@@ -248,15 +248,15 @@ pub enum Event {
     },
     /// A request has arrived from another node.
     Received {
-        /// Identifies the request in [`Effect::Answer`].
+        /// Identifies the request in [`Effect::Response`].
         id: RequestId,
         request: Request,
     },
     /// Another node has responded to an [`Effect::Send`].
-    Answered {
+    Responded {
         /// The node that responded.
         from: BrokerId,
-        answer: Answer,
+        response: Response,
     },
     /// A timer has fired.
     Timer(Timer),
@@ -312,7 +312,7 @@ pub enum Effect {
     },
     /// No leader is known: send a Fetch to the other voters or the bootstrap servers in turn.
     FindLeader,
-    /// Send a request, and report its response as an [`Event::Answered`]. A failed request is not
+    /// Send a request, and report its response as an [`Event::Responded`]. A failed request is not
     /// retried.
     Send {
         /// The destination voter.
@@ -320,10 +320,10 @@ pub enum Effect {
         request: Request,
     },
     /// Respond to a request.
-    Answer {
+    Response {
         /// The request to respond to.
         to: RequestId,
-        answer: Answer,
+        response: Response,
     },
     /// (Re)start a timer.
     SetTimer {
@@ -351,8 +351,8 @@ impl Quorum {
             Event::Durable { end, .. } => self.durable(end, out),
             Event::Replicated { end, last_epoch } => self.replicated(end, last_epoch, out),
             Event::Restarted { end, last_epoch } => self.restarted(end, last_epoch),
-            Event::FetchAnswered { leader, epoch, high_watermark } => {
-                self.fetch_answered(leader, epoch, high_watermark, out);
+            Event::FetchResponded { leader, epoch, high_watermark } => {
+                self.on_fetch_response(leader, epoch, high_watermark, out);
             }
             Event::Fetched { replica, end, .. } => self.fetched(replica, end, out),
             Event::FetchedSnapshot { replica, .. } => self.fetched_snapshot(replica, out),
@@ -361,10 +361,10 @@ impl Quorum {
             }
             Event::LeaderGone { leader, epoch } => self.leader_gone(leader, epoch, out),
             Event::Received { id, request } => {
-                let answer = self.received(request, out);
-                out.push(Effect::Answer { to: id, answer });
+                let response = self.received(request, out);
+                out.push(Effect::Response { to: id, response });
             }
-            Event::Answered { from, answer } => self.answered(from, answer, out),
+            Event::Responded { from, response } => self.on_response(from, response, out),
             Event::Timer(timer) => self.rang(timer, out),
             Event::Shutdown => self.resign(out),
         }

@@ -72,7 +72,7 @@ fn the_first_start_writes_the_voters_into_the_log() {
 }
 
 /// A Vote request from a candidate in epoch 5 whose log ends at `log_end`.
-fn asked_by(candidate: i32, log_end: i64, pre_vote: bool) -> Event {
+fn requested_by(candidate: i32, log_end: i64, pre_vote: bool) -> Event {
     let request = Request::Vote(VoteRequest {
         candidate: ReplicaKey { id: BrokerId(candidate), directory: Uuid::ZERO },
         epoch: LeaderEpoch(5),
@@ -86,7 +86,7 @@ fn asked_by(candidate: i32, log_end: i64, pre_vote: bool) -> Event {
 
 fn grants(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| match effect {
-        Effect::Answer { answer, .. } => answer.vote.is_some_and(|vote| vote.granted),
+        Effect::Response { response, .. } => response.vote.is_some_and(|vote| vote.granted),
         _ => false,
     })
 }
@@ -105,11 +105,11 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
     // The candidate has records, so the cluster is not new. A voter with an empty log must not vote, because
     // it could elect a candidate that lacks committed records.
     let mut lost = start();
-    assert!(!grants(&lost.handle(Duration::ZERO, asked_by(2, 100, false))));
+    assert!(!grants(&lost.handle(Duration::ZERO, requested_by(2, 100, false))));
     // The blank voter follows, and may vote once it has reached the leader's high watermark.
     let (leader, epoch) = (BrokerId(3), LeaderEpoch(6));
     lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));
-    let heard = |high_watermark| Event::FetchAnswered { leader, epoch, high_watermark };
+    let heard = |high_watermark| Event::FetchResponded { leader, epoch, high_watermark };
     lost.handle(Duration::ZERO, heard(Offset(120)));
     assert!(lost.blank.is_some());
     let end = Offset(120);
@@ -122,19 +122,21 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
         let mut lost = start();
         lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));
         lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: epoch });
-        let asked = lost.handle(Duration::ZERO, heard(end));
-        assert!(asked.iter().any(|effect| matches!(effect, Effect::Send { to: BrokerId(2), .. })));
+        let requested = lost.handle(Duration::ZERO, heard(end));
+        assert!(
+            requested.iter().any(|effect| matches!(effect, Effect::Send { to: BrokerId(2), .. }))
+        );
         assert!(lost.is_blank() && !lost.may_be_counted());
-        let answer =
-            Answer { known: Known { epoch: third_epoch, leader: None }, fault: None, vote: None };
-        lost.handle(Duration::ZERO, Event::Answered { from: BrokerId(2), answer });
+        let response =
+            Response { known: Known { epoch: third_epoch, leader: None }, fault: None, vote: None };
+        lost.handle(Duration::ZERO, Event::Responded { from: BrokerId(2), response });
         assert_eq!((lost.epoch(), lost.is_blank()), (third_epoch, third_epoch != epoch));
     }
     // In a new cluster no voter has a log.
     let mut new = start();
-    assert!(!grants(&new.handle(Duration::ZERO, asked_by(2, 0, true))));
-    assert!(grants(&new.handle(Duration::ZERO, asked_by(3, 0, true))));
-    assert!(grants(&new.handle(Duration::ZERO, asked_by(2, 0, false))));
+    assert!(!grants(&new.handle(Duration::ZERO, requested_by(2, 0, true))));
+    assert!(grants(&new.handle(Duration::ZERO, requested_by(3, 0, true))));
+    assert!(grants(&new.handle(Duration::ZERO, requested_by(2, 0, false))));
 }
 
 #[test]
@@ -150,8 +152,9 @@ fn a_voter_that_restarts_while_it_refills_still_has_no_vote() {
             ..Recovered::default()
         };
         let joined = Quorum::join(Duration::ZERO, config(), QuorumOptions::default(), recovered);
-        let answered = joined.expect("known").0.handle(Duration::ZERO, asked_by(2, 100, false));
-        assert_eq!(grants(&answered), !was_blank);
+        let responded =
+            joined.expect("known").0.handle(Duration::ZERO, requested_by(2, 100, false));
+        assert_eq!(grants(&responded), !was_blank);
     }
 }
 
@@ -167,11 +170,11 @@ fn a_removed_leader_leads_once_more_to_commit_its_removal() {
     recovered.observe(Offset(50), &ControlRecord::KRaftVoters(voters_record(&set)));
     let joined = Quorum::join(Duration::ZERO, config(), QuorumOptions::default(), recovered);
     let (mut quorum, _) = joined.expect("known");
-    assert!(!grants(&quorum.handle(Duration::ZERO, asked_by(2, 50, true))));
+    assert!(!grants(&quorum.handle(Duration::ZERO, requested_by(2, 50, true))));
     for pre_vote in [true, false] {
         let vote = Some(Vote { pre_vote, granted: true });
-        let answer = Answer { known: quorum.known(), fault: None, vote };
-        quorum.handle(Duration::ZERO, Event::Answered { from: BrokerId(2), answer });
+        let response = Response { known: quorum.known(), fault: None, vote };
+        quorum.handle(Duration::ZERO, Event::Responded { from: BrokerId(2), response });
     }
     assert!(matches!(quorum.state(), State::Leader(_)));
     let replica = ReplicaKey { id: BrokerId(2), directory: Uuid([2; 16]) };
@@ -203,22 +206,22 @@ fn who_splits_the_votes_with_another_stands_again_soon() {
     let at = election_at(quorum.handle(Duration::ZERO, Event::LeaderGone { leader, epoch }));
     quorum.handle(at, Event::Timer(Timer::Election));
     let vote = Some(Vote { pre_vote: true, granted: true });
-    let answer = Answer { known: quorum.known(), fault: None, vote };
-    quorum.handle(at, Event::Answered { from: BrokerId(2), answer });
+    let response = Response { known: quorum.known(), fault: None, vote };
+    quorum.handle(at, Event::Responded { from: BrokerId(2), response });
     assert!(matches!(quorum.state(), State::Candidate(_)));
-    let refused = Answer {
+    let rejected = Response {
         known: Known { epoch: LeaderEpoch(6), leader: None },
         fault: None,
         vote: Some(Vote { pre_vote: false, granted: false }),
     };
-    let answered = quorum.handle(at, Event::Answered { from: BrokerId(2), answer: refused });
-    assert!(election_at(answered) <= at + Duration::from_millis(100));
+    let responded = quorum.handle(at, Event::Responded { from: BrokerId(2), response: rejected });
+    assert!(election_at(responded) <= at + Duration::from_millis(100));
 }
 
 /// Two of three voters lose a leader that hangs, and the one with the longer log notices first. The
 /// other rejects its pre-vote until it has noticed too.
 #[test]
-fn who_was_refused_too_early_asks_again_when_the_other_stands() {
+fn who_was_rejected_too_early_retries_when_the_other_stands() {
     let voters = [1, 2, 3].map(BrokerId).to_vec();
     let election = ElectionState { epoch: 5, leader: Some(BrokerId(3)), voted: None, voters };
     let (log_end, last_epoch) = (Offset(50), 5);
@@ -227,17 +230,17 @@ fn who_was_refused_too_early_asks_again_when_the_other_stands() {
     let joined = Quorum::join(Duration::ZERO, config(), QuorumOptions::default(), recovered);
     let (mut quorum, _) = joined.expect("known");
     let (leader, epoch) = (BrokerId(3), LeaderEpoch(5));
-    let answered = Event::FetchAnswered { leader, epoch, high_watermark: Offset(50) };
-    quorum.handle(Duration::ZERO, answered);
+    let responded = Event::FetchResponded { leader, epoch, high_watermark: Offset(50) };
+    quorum.handle(Duration::ZERO, responded);
     let pre_votes = |effects: Vec<Effect>| {
-        let asked = effects.iter().filter(|effect| {
+        let requested = effects.iter().filter(|effect| {
             matches!(effect, Effect::Send { request: Request::Vote(vote), .. } if vote.pre_vote)
         });
-        asked.count()
+        requested.count()
     };
     let at = Duration::from_secs(60);
     assert_eq!(pre_votes(quorum.handle(at, Event::Timer(Timer::Fetch))), 2);
-    assert_eq!(pre_votes(quorum.handle(at, asked_by(2, 40, true))), 2);
+    assert_eq!(pre_votes(quorum.handle(at, requested_by(2, 40, true))), 2);
     assert!(matches!(quorum.state(), State::Prospective(_)));
     assert_eq!(quorum.known().leader, Some(leader));
 }
@@ -253,8 +256,8 @@ fn a_controller_that_the_static_list_does_not_name_gets_no_vote() {
         let options = QuorumOptions::default();
         Quorum::join(Duration::ZERO, config(), options, recovered).expect("known").0
     };
-    assert!(grants(&start(&[1, 2, 3]).handle(Duration::ZERO, asked_by(2, 100, false))));
-    assert!(!grants(&start(&[1, 3, 4]).handle(Duration::ZERO, asked_by(2, 100, false))));
+    assert!(grants(&start(&[1, 2, 3]).handle(Duration::ZERO, requested_by(2, 100, false))));
+    assert!(!grants(&start(&[1, 3, 4]).handle(Duration::ZERO, requested_by(2, 100, false))));
 }
 
 #[test]
@@ -308,28 +311,28 @@ fn a_static_lone_voter_of_kafka_goes_on_at_level_0() {
 
 #[test]
 fn who_may_not_lead_alone_is_told_why() {
-    let refused = |recovered| {
-        Quorum::start(Duration::ZERO, config(), recovered).map(|_| ()).expect_err("refused")
+    let rejected = |recovered| {
+        Quorum::start(Duration::ZERO, config(), recovered).map(|_| ()).expect_err("rejected")
     };
-    assert_eq!(refused(Recovered::default()), StartError::NoVoters);
+    assert_eq!(rejected(Recovered::default()), StartError::NoVoters);
 
     let mut two = formatted();
     let mut set = format::own_voter_set(&config());
     let other = set.voters[&BrokerId(1)].clone();
     set.voters.insert(BrokerId(2), other);
     two.observe(Offset(9), &ControlRecord::KRaftVoters(voters_record(&set)));
-    assert_eq!(refused(two), StartError::OtherVoters { voters: vec![BrokerId(1), BrokerId(2)] });
+    assert_eq!(rejected(two), StartError::OtherVoters { voters: vec![BrokerId(1), BrokerId(2)] });
 
     let mut replaced = formatted();
     let mut set = format::own_voter_set(&config());
     set.voters.get_mut(&BrokerId(1)).expect("own").directory = Uuid([6; 16]);
     replaced.observe(Offset(9), &ControlRecord::KRaftVoters(voters_record(&set)));
-    assert!(matches!(refused(replaced), StartError::NotAVoter { .. }));
+    assert!(matches!(rejected(replaced), StartError::NotAVoter { .. }));
 
     let mut newer = formatted();
     let level = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 2 });
     newer.observe(Offset(9), &level);
-    assert_eq!(refused(newer), StartError::KraftVersion(2));
+    assert_eq!(rejected(newer), StartError::KraftVersion(2));
 }
 
 #[test]
@@ -391,7 +394,7 @@ fn snapshot_names_are_kafkas() {
 }
 
 #[test]
-fn a_snapshot_cut_anywhere_is_refused() {
+fn a_snapshot_cut_anywhere_is_rejected() {
     let id = SnapshotId { end: Offset(5), epoch: 1 };
     let records = format::bootstrap_levels();
     let place = snapshot::Place { epoch: 1, now_ms: 9 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cold::BTreeSet;
 use engine::ids::{BrokerId, LeaderEpoch};
 
-use super::messages::{Answer, Fault, Request, Vote, VoteRequest};
+use super::messages::{Fault, Request, Response, Vote, VoteRequest};
 use super::voters::ReplicaKey;
 use super::{Effect, Known, Quorum, State, Timer};
 
@@ -81,10 +81,10 @@ impl Quorum {
         if self.others().is_empty() {
             return self.campaign(out);
         }
-        self.ask_for_pre_votes(out);
+        self.request_pre_votes(out);
     }
 
-    fn ask_for_pre_votes(&mut self, out: &mut Vec<Effect>) {
+    fn request_pre_votes(&mut self, out: &mut Vec<Effect>) {
         let leader = self.known().leader;
         let (granted, gone_since) = match &self.state {
             State::Prospective(ballot) if ballot.gone_since.is_some() => {
@@ -96,7 +96,7 @@ impl Quorum {
         self.timers.clear();
         let rejected = BTreeSet::new();
         self.state = State::Prospective(Ballot { granted, rejected, leader, gone_since });
-        self.ask_for_votes(true, out);
+        self.request_votes(true, out);
         match gone_since {
             // If the leader is dead, the other voters notice that soon and grant the next pre-vote. If only
             // this node cannot reach the leader, they never grant it, so the backoff grows.
@@ -132,11 +132,11 @@ impl Quorum {
             return self.lead(out);
         }
         out.push(self.persist());
-        self.ask_for_votes(false, out);
+        self.request_votes(false, out);
         self.wait_for_election(out);
     }
 
-    pub(super) fn ask_for_votes(&self, pre_vote: bool, out: &mut Vec<Effect>) {
+    pub(super) fn request_votes(&self, pre_vote: bool, out: &mut Vec<Effect>) {
         for (&id, voter) in self.voters().voters.iter().filter(|(id, _)| **id != self.config.node) {
             let request = Request::Vote(VoteRequest {
                 candidate: self.own_key(),
@@ -151,8 +151,13 @@ impl Quorum {
     }
 
     /// Handles the response to a request of this node.
-    pub(super) fn answered(&mut self, from: BrokerId, answer: Answer, out: &mut Vec<Effect>) {
-        let Answer { known, fault, vote } = answer;
+    pub(super) fn on_response(
+        &mut self,
+        from: BrokerId,
+        response: Response,
+        out: &mut Vec<Effect>,
+    ) {
+        let Response { known, fault, vote } = response;
         let is_news = self.learn(known, out);
         if fault != Some(Fault::OtherReplica) {
             self.note_heard(from, out);
@@ -199,7 +204,7 @@ impl Quorum {
     }
 
     /// Handles a request from another node, and returns the response.
-    pub(super) fn received(&mut self, request: Request, out: &mut Vec<Effect>) -> Answer {
+    pub(super) fn received(&mut self, request: Request, out: &mut Vec<Effect>) -> Response {
         let (fault, vote) = match request {
             Request::Vote(request) => match self.vote(&request, out) {
                 Ok(granted) => (None, Some(Vote { pre_vote: request.pre_vote, granted })),
@@ -212,7 +217,7 @@ impl Quorum {
                 (self.end_epoch(leader, epoch, &successors, out).err(), None)
             }
         };
-        Answer { known: self.known(), fault, vote }
+        Response { known: self.known(), fault, vote }
     }
 
     /// Checks that the request is meant for this replica.
@@ -268,7 +273,7 @@ impl Quorum {
                 && self.would_change_leader()
                 && self.is_being_removed()
             {
-                self.ask_for_pre_votes(out);
+                self.request_pre_votes(out);
             }
             return Ok(granted);
         }

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_answers_for_any_end() {
+    fn history_covers_any_end() {
         let mut history = History::default();
         history.push(Offset(-1), "format");
         history.push(Offset(5), "grown");

@@ -18,7 +18,7 @@ use engine::log::journal::JournalLimits;
 use engine::partition::{FollowerSpec, LeaderSpec, Partition, PartitionSpec};
 use engine::rt::Rt;
 use replication::image::Image;
-use replication::isr::{Answer, Event, Isr, IsrSettings, Moment, Proposal};
+use replication::isr::{Event, Isr, IsrSettings, Moment, Proposal, Response};
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
@@ -228,10 +228,10 @@ impl Broker {
             _ => Some(alter(change)),
         };
         rt.sleep(cluster.delay(rt)).await;
-        let answer = match &altered {
-            None => Answer::Lost,
-            Some(Err(code)) => Answer::Refused(*code),
-            Some(Ok(now)) => Answer::Committed {
+        let response = match &altered {
+            None => Response::Lost,
+            Some(Err(code)) => Response::Rejected(*code),
+            Some(Ok(now)) => Response::Committed {
                 leader_epoch: now.leader_epoch,
                 partition_epoch: now.partition_epoch,
                 isr: &now.isr,
@@ -239,7 +239,7 @@ impl Broker {
         };
         let leads = self.isr.borrow().as_ref().is_some_and(|isr| isr.leader_epoch() == led);
         if leads {
-            self.tell(Event::Answered { partition_epoch, answer });
+            self.tell(Event::Responded { partition_epoch, response });
         }
     }
 

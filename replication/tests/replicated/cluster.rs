@@ -63,21 +63,21 @@ impl Cluster {
     }
 
     /// Runs a request on a broker's own core. Returns `None` if it does not respond in time.
-    pub(crate) async fn ask<T: 'static, F: Future<Output = T> + 'static>(
+    pub(crate) async fn call<T: 'static, F: Future<Output = T> + 'static>(
         &self,
         rt: &Rt,
         broker: BrokerId,
         serve: impl FnOnce(Rc<Broker>) -> F,
     ) -> Option<T> {
         rt.sleep(self.delay(rt)).await;
-        let asked = self.brokers.borrow().get(&broker).cloned()?;
-        let served = asked.rt.clone().spawn("request", serve(asked));
-        let answer = match select(pin!(served), rt.sleep(Duration::from_millis(300))).await {
-            Either::Left((answer, _)) => answer.ok(),
+        let requested = self.brokers.borrow().get(&broker).cloned()?;
+        let served = requested.rt.clone().spawn("request", serve(requested));
+        let response = match select(pin!(served), rt.sleep(Duration::from_millis(300))).await {
+            Either::Left((response, _)) => response.ok(),
             Either::Right(_) => None,
         };
         rt.sleep(self.delay(rt)).await;
-        answer
+        response
     }
 }
 
@@ -108,7 +108,7 @@ async fn produce(cluster: Rc<Cluster>, rt: Rt) {
             broker.partition.acked(appended.end()).await.ok()?;
             Some(appended.first)
         };
-        if let Some(Some(offset)) = cluster.ask(&rt, broker, serve).await {
+        if let Some(Some(offset)) = cluster.call(&rt, broker, serve).await {
             cluster.history.borrow_mut().acked(offset, number);
         }
     }

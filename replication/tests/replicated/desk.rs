@@ -10,7 +10,7 @@ use replication::controller::elect::ElectionKind;
 use replication::controller::heartbeat::Heartbeat;
 use replication::controller::isr::{AlterIsr, AlterPartition};
 use replication::controller::{
-    Controller, ControllerOptions, Decision, ErrorKind, Random, Refusal, Turn,
+    Controller, ControllerOptions, Decision, ErrorKind, Random, Rejection, Turn,
 };
 use replication::features::SUPPORTED;
 use replication::image::{Image, LevelRange, Loader, Partition};
@@ -70,7 +70,7 @@ impl Desk {
 
     /// Registers a new process of a broker that kept its synced records. Returns its broker epoch;
     /// fails until the previous session has expired.
-    pub(crate) fn register(&mut self, now: Duration, id: BrokerId) -> Result<i64, Refusal> {
+    pub(crate) fn register(&mut self, now: Duration, id: BrokerId) -> Result<i64, Rejection> {
         self.incarnations = self.incarnations.wrapping_add(1);
         let known = self.controller.image().brokers().get(id).map_or(-1, |known| known.epoch);
         let range = |f: &replication::features::Feature| {
@@ -138,15 +138,15 @@ impl Desk {
         change: AlterIsr,
     ) -> Result<Partition, i16> {
         let request = AlterPartition { broker, epoch, partitions: vec![change] };
-        let answered = self.run(now, |desk, _| desk.alter_partition(&request));
-        let mut outcomes = answered.map_err(|refusal| code(&refusal))?;
-        let outcome = outcomes.pop().expect("one was asked for");
-        outcome.result.map_err(|refusal| code(&refusal))
+        let responded = self.run(now, |desk, _| desk.alter_partition(&request));
+        let mut outcomes = responded.map_err(|rejection| code(&rejection))?;
+        let outcome = outcomes.pop().expect("one was requested");
+        outcome.result.map_err(|rejection| code(&rejection))
     }
 }
 
-fn code(refusal: &Refusal) -> i16 {
-    match refusal.kind {
+fn code(rejection: &Rejection) -> i16 {
+    match rejection.kind {
         ErrorKind::UnknownTopicOrPartition => 3,
         ErrorKind::NotController => 41,
         ErrorKind::InvalidRequest => 42,
@@ -156,6 +156,6 @@ fn code(refusal: &Refusal) -> i16 {
         ErrorKind::UnknownTopicId => 100,
         ErrorKind::IneligibleReplica => 107,
         ErrorKind::NewLeaderElected => 108,
-        other => panic!("{other:?} is no answer to AlterPartition"),
+        other => panic!("{other:?} is no response to AlterPartition"),
     }
 }

@@ -27,7 +27,7 @@ enum Reply {
     /// The records that continue the follower's log; possibly none.
     Records(Slice, LeaderLog),
     /// The follower's log diverges from the leader's.
-    Leaves(EpochEnd),
+    Diverging(EpochEnd),
     /// The fetch offset is outside the leader's log.
     OutOfRange { log_start: Offset, log_end: Offset },
     /// The broker is not the leader in that epoch.
@@ -42,9 +42,9 @@ impl Broker {
             return Reply::NotLeader;
         }
         let from = fetch.says.read;
-        match self.partition.leaves(from, fetch.last_epoch) {
+        match self.partition.diverging_epoch(from, fetch.last_epoch) {
             Ok(None) => {}
-            Ok(Some(end)) => return Reply::Leaves(end),
+            Ok(Some(end)) => return Reply::Diverging(end),
             Err(ReadError::OutOfRange { log_start, log_end, .. }) => {
                 return Reply::OutOfRange { log_start, log_end };
             }
@@ -102,7 +102,7 @@ impl Broker {
         };
         let fetch = Fetch { epoch, last_epoch: self.partition.last_epoch(), says };
         let serving = async move |leader: Rc<Self>| leader.serve(fetch).await;
-        let reply = self.cluster.ask(&self.rt, leader, serving).await;
+        let reply = self.cluster.call(&self.rt, leader, serving).await;
         // Errors are ignored here, because the next fetch detects what was not applied.
         match reply {
             None | Some(Reply::NotLeader) => {
@@ -113,7 +113,9 @@ impl Broker {
                 let brings = !records.is_empty();
                 brings & self.partition.append_as_follower(records, says).await.is_ok()
             }
-            Some(Reply::Leaves(end)) => self.partition.truncate_by_epoch(epoch, end).await.is_ok(),
+            Some(Reply::Diverging(end)) => {
+                self.partition.truncate_by_epoch(epoch, end).await.is_ok()
+            }
             Some(Reply::OutOfRange { log_start, log_end }) => {
                 self.partition.fit_range(epoch, log_start..log_end).await.is_ok()
             }

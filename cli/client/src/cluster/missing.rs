@@ -4,11 +4,11 @@ use anyhow::Error;
 use wire::error_code::ErrorCode;
 
 use super::Cluster;
-use crate::conn::{MissingTopic, Refusal, code_of};
+use crate::conn::{MissingTopic, Rejection, code_of};
 
 /// The error for a topic that does not exist.
 pub fn topic(cluster: &mut Cluster, name: &str) -> Error {
-    let rejection = Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
+    let rejection = Rejection::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
     let nearest = nearest_visible(cluster, name);
     let hint = hint_for(nearest.as_deref());
     Error::new(MissingTopic { name: name.to_owned(), nearest, hint, rejection })

@@ -33,7 +33,7 @@ pub struct Step {
 /// error.
 impl Operator for Interrupt {
     fn has_cancelled(&self) -> bool {
-        self.asked().is_some()
+        self.requested().is_some()
     }
 
     fn note(&self, line: &str) {

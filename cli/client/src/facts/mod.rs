@@ -39,16 +39,16 @@ pub fn survey(access: &Access, sections: i32, limit: Duration) -> Result<Survey>
         now + deadline.saturating_duration_since(now).mul_f64(share)
     };
     let requested = Instant::now();
-    ask_nodes(&mut survey, access, sections, part(0.7));
+    query_nodes(&mut survey, access, sections, part(0.7));
     if let Some(better) = survey.better_source()
         && let Ok((_, newer)) = metadata_of(access, vec![better], part(0.4))
     {
         survey.adopt(newer);
-        ask_nodes(&mut survey, access, sections, part(0.5));
+        query_nodes(&mut survey, access, sections, part(0.5));
     }
     find_controller(&mut survey, access, part(0.8));
     find_out_of_reach(&mut survey, access, requested, part(0.9));
-    ask_nodes(&mut survey, access, sections, deadline);
+    query_nodes(&mut survey, access, sections, deadline);
     survey.apply_default_min_isr();
     Ok(survey)
 }
@@ -64,12 +64,12 @@ pub fn with_quorum(cluster: &mut Cluster, limit: Duration) -> Result<Survey> {
 }
 
 /// Requests `sections` from the nodes that have had no request yet.
-fn ask_nodes(survey: &mut Survey, access: &Access, sections: i32, until: Instant) {
+fn query_nodes(survey: &mut Survey, access: &Access, sections: i32, until: Instant) {
     survey.nodes.retain(|id, _| survey.cluster.nodes.iter().any(|it| it.id == *id));
     let new = survey.cluster.nodes.iter().filter(|it| !survey.nodes.contains_key(&it.id));
     let new: Vec<_> = new.filter_map(|it| Some((it.id, survey.address(it.id)?))).collect();
     survey.nodes.extend(new.iter().map(|(id, _)| (*id, Err(Missing::Silent))));
-    let ask = move |conn: &mut Conn, id: &i32| {
+    let send_request = move |conn: &mut Conn, id: &i32| {
         let before = now_ms();
         let facts = facts_of(conn, *id, sections, until)?;
         let clock = facts.node.clock_ms;
@@ -77,7 +77,7 @@ fn ask_nodes(survey: &mut Survey, access: &Access, sections: i32, until: Instant
         let ahead = (clock >= 0).then(|| clock - clock.min(now_ms()).max(before));
         Ok((facts, ahead))
     };
-    for (id, outcome) in in_parallel(access, new, until, ask) {
+    for (id, outcome) in in_parallel(access, new, until, send_request) {
         let outcome = outcome.map_err(|error| why_missing(&error)).and_then(|(facts, ahead)| {
             survey.check_identity(id, &facts)?;
             survey.clocks_ahead_ms.extend(ahead.map(|ahead| (id, ahead)));
@@ -96,8 +96,8 @@ fn find_out_of_reach(survey: &mut Survey, access: &Access, requested: Instant, u
     }
     let mut wanted = heard_within(&survey.quorum, FRESH_MS);
     wanted.retain(|id| {
-        let refuses = matches!(survey.nodes.get(id), Some(Err(Missing::Down)));
-        refuses && others.clone().any(|it| it.id == *id && !it.is_fenced)
+        let rejects = matches!(survey.nodes.get(id), Some(Err(Missing::Down)));
+        rejects && others.clone().any(|it| it.id == *id && !it.is_fenced)
     });
     // A fetch that a node sent just before it died may count until the leader has responded to it.
     let since = requested + FETCH_WAIT;
@@ -237,7 +237,7 @@ pub fn ages(access: &Access, wanted: Vec<(String, Position)>, limit: Duration) -
         by_node.entry(address).or_default().push(position);
     }
     let targets = by_node.into_iter().map(|(address, positions)| (positions, address)).collect();
-    let ask = move |conn: &mut Conn, positions: &Vec<Position>| {
+    let send_request = move |conn: &mut Conn, positions: &Vec<Position>| {
         let mut ages = Vec::new();
         for chunk in positions.chunks(POSITIONS_MAX) {
             let request = DescribeFactsRequest { positions: chunk.to_vec(), ..request(0, until) };
@@ -245,27 +245,27 @@ pub fn ages(access: &Access, wanted: Vec<(String, Position)>, limit: Duration) -
         }
         Ok(ages)
     };
-    let found = in_parallel(access, targets, until, ask);
+    let found = in_parallel(access, targets, until, send_request);
     let found = found.flat_map(|(at, ages)| at.into_iter().zip(ages.unwrap_or_default()));
     let known = found.filter(|(_, age)| *age >= 0);
     known.map(|(at, age)| ((at.topic, at.partition, at.offset), age)).collect()
 }
 
-/// Connects to each address and runs `ask`, all at once. Yields the outcomes as they arrive, until the
+/// Connects to each address and runs `send_request`, all at once. Yields the outcomes as they arrive, until the
 /// deadline. A thread that is still waiting then ends by the timeouts of its connection.
 pub fn in_parallel<K: Send + 'static, T: Send + 'static, F>(
     access: &Access,
     targets: Vec<(K, String)>,
     until: Instant,
-    ask: F,
+    send_request: F,
 ) -> impl Iterator<Item = (K, Result<T>)> + use<K, T, F>
 where
     F: Fn(&mut Conn, &K) -> Result<T> + Clone + Send + 'static,
 {
     let job = |(key, address): (K, String)| {
-        let ask = ask.clone();
+        let send_request = send_request.clone();
         let job: Job = Box::new(move |conn| {
-            let outcome = conn.and_then(|mut conn| ask(&mut conn, &key));
+            let outcome = conn.and_then(|mut conn| send_request(&mut conn, &key));
             Box::new((key, outcome))
         });
         (address, job)

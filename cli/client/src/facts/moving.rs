@@ -30,13 +30,13 @@ impl Moving {
         }
         let servers = cluster.access().servers.split(',').map(str::trim).take(3);
         let targets = servers.map(|it| (names.clone(), it.to_owned())).collect();
-        let ask = |conn: &mut Conn, names: &Vec<String>| Self::ask(conn, names);
-        let mut found = in_parallel(cluster.access(), targets, Instant::now() + TIMEOUT, ask);
+        let fetch = |conn: &mut Conn, names: &Vec<String>| Self::fetch(conn, names);
+        let mut found = in_parallel(cluster.access(), targets, Instant::now() + TIMEOUT, fetch);
         found.find_map(|(_, moving)| moving.ok()).unwrap_or_default()
     }
 
     /// Prefers the broker's own metadata, which needs no controller.
-    fn ask(conn: &mut Conn, names: &[String]) -> Result<Self> {
+    fn fetch(conn: &mut Conn, names: &[String]) -> Result<Self> {
         let mut moving = BTreeMap::new();
         if is_served(conn) {
             let (sections, topics) = (section::CLUSTER, names.to_vec());

@@ -14,7 +14,7 @@ use wire::msg::streams_group_describe::{
 };
 
 use super::{Coordinator, Group, Kind, Member, Modern, SILENCE};
-use crate::conn::{Conn, refused};
+use crate::conn::{Conn, check_code};
 use crate::partitions::TopicPartition;
 use crate::subscription::decode_assignment;
 
@@ -29,12 +29,12 @@ pub(super) fn consumer(
     }
     let names = [group];
     let request = ConsumerGroupDescribeRequest { group_ids: (&names).into(), ..Default::default() };
-    let answer: ConsumerGroupDescribeResponse<'_> = conn.call(&request)?;
-    let found = answer.groups.first().context(SILENCE)?;
+    let response: ConsumerGroupDescribeResponse<'_> = conn.call(&request)?;
+    let found = response.groups.first().context(SILENCE)?;
     if NO_SUCH.contains(&ErrorCode(found.error_code)) {
         return Ok(None);
     }
-    refused(found.error_code, found.error_message)?;
+    check_code(found.error_code, found.error_message)?;
     let members = found.members.iter().map(|member| Member {
         id: member.member_id.to_owned(),
         instance: member.instance_id.map(str::to_owned),
@@ -60,9 +60,9 @@ pub(super) fn consumer(
 pub(super) fn classic(conn: &mut Conn, coordinator: &Coordinator, group: &str) -> Result<Group> {
     let names = [group];
     let request = DescribeGroupsRequest { groups: (&names).into(), ..Default::default() };
-    let answer: DescribeGroupsResponse<'_> = conn.call(&request)?;
-    let found = answer.groups.first().context(SILENCE)?;
-    refused(found.error_code, found.error_message)?;
+    let response: DescribeGroupsResponse<'_> = conn.call(&request)?;
+    let found = response.groups.first().context(SILENCE)?;
+    check_code(found.error_code, found.error_message)?;
     // Only the assignments of protocol type "consumer" contain partitions.
     let of_consumers = found.protocol_type == "consumer";
     let has = |bytes| if of_consumers { decode_assignment(bytes) } else { Ok(Vec::new()) };
@@ -102,7 +102,7 @@ pub(super) fn share(
     if NO_SUCH.contains(&ErrorCode(found.error_code)) {
         return Ok(None);
     }
-    refused(found.error_code, found.error_message)?;
+    check_code(found.error_code, found.error_message)?;
     let members = found.members.iter().map(|member| {
         let mut has = Vec::new();
         for topic in &member.assignment.topic_partitions {
@@ -144,7 +144,7 @@ pub(super) fn streams(
     if NO_SUCH.contains(&ErrorCode(found.error_code)) {
         return Ok(None);
     }
-    refused(found.error_code, found.error_message)?;
+    check_code(found.error_code, found.error_message)?;
     let parts = found.topology.and_then(|it| it.subtopologies).unwrap_or_default().to_vec();
     let members = found.members.iter().map(|member| Member {
         id: member.member_id.to_owned(),

@@ -20,7 +20,7 @@ pub use self::overview::{Overview, coordinated};
 pub use self::share::Start;
 pub(crate) use self::share::starts_of;
 use crate::cluster::{Cluster, host_port};
-use crate::conn::{Conn, check_with, code_of, is_broken, refused};
+use crate::conn::{Conn, check_code, check_with, code_of, is_broken};
 use crate::gaps::Gaps;
 use crate::partitions::TopicPartition;
 use crate::retries::Retries;
@@ -159,7 +159,7 @@ impl Groups {
     /// The state and members of a group of either protocol. An unknown group fails with
     /// GROUP_ID_NOT_FOUND; old brokers describe it as dead instead.
     pub fn describe(&mut self, group: &str) -> Result<Group> {
-        let found = self.ask(group, |conn, coordinator| {
+        let found = self.call(group, |conn, coordinator| {
             match describe::consumer(conn, coordinator, group)? {
                 Some(found) => Ok(found),
                 None => describe::classic(conn, coordinator, group),
@@ -175,11 +175,12 @@ impl Groups {
             Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => error,
             found => return found,
         };
-        let found =
-            self.ask(group, |conn, coordinator| match describe::share(conn, coordinator, group)? {
+        let found = self.call(group, |conn, coordinator| {
+            match describe::share(conn, coordinator, group)? {
                 None => describe::streams(conn, coordinator, group),
                 found => Ok(found),
-            });
+            }
+        });
         let found = found.with_context(|| format!("group {group}"))?.ok_or(unknown)?;
         self.share_groups.extend((found.kind == Kind::Share).then(|| group.to_owned()));
         Ok(found)
@@ -194,7 +195,7 @@ impl Groups {
                 .map(|(at, offset)| (at, Committed { offset, leader_epoch: -1 }))
                 .collect());
         }
-        let found = self.ask(group, |conn, _| offsets::fetch(conn, group, None));
+        let found = self.call(group, |conn, _| offsets::fetch(conn, group, None));
         found.with_context(|| format!("group {group}"))
     }
 
@@ -204,7 +205,7 @@ impl Groups {
         group: &str,
         member: &Committer<'_>,
     ) -> Result<BTreeMap<TopicPartition, Committed>> {
-        let found = self.ask(group, |conn, _| offsets::fetch(conn, group, Some(member)));
+        let found = self.call(group, |conn, _| offsets::fetch(conn, group, Some(member)));
         found.with_context(|| format!("group {group}"))
     }
 
@@ -222,7 +223,7 @@ impl Groups {
             self.set_starts(group, wanted)?;
             return Ok(wanted.keys().map(|at| (at.clone(), ErrorCode::NONE)).collect());
         }
-        self.ask(group, |conn, _| offsets::commit(conn, group, by, wanted))
+        self.call(group, |conn, _| offsets::commit(conn, group, by, wanted))
     }
 
     /// Deletes a group's committed offsets for these partitions.
@@ -231,17 +232,17 @@ impl Groups {
         group: &str,
         partitions: &[TopicPartition],
     ) -> Result<Outcomes> {
-        self.ask(group, |conn, _| offsets::delete(conn, group, partitions))
+        self.call(group, |conn, _| offsets::delete(conn, group, partitions))
     }
 
     /// Deletes a group without members, and its offsets.
     pub fn delete(&mut self, group: &str) -> Result<()> {
-        let deleted = self.ask(group, |conn, _| {
+        let deleted = self.call(group, |conn, _| {
             let names = [group];
             let request = DeleteGroupsRequest { groups_names: (&names).into() };
-            let answer: DeleteGroupsResponse<'_> = conn.call(&request)?;
-            let found = answer.results.first().context(SILENCE)?;
-            Ok(refused(found.error_code, None)?)
+            let response: DeleteGroupsResponse<'_> = conn.call(&request)?;
+            let found = response.results.first().context(SILENCE)?;
+            Ok(check_code(found.error_code, None)?)
         });
         deleted.with_context(|| format!("group {group}"))
     }
@@ -253,20 +254,20 @@ impl Groups {
             group_instance_id: Some(instance),
             reason: Some("an administrator removed the member"),
         }];
-        let removed = self.ask(group, |conn, _| {
+        let removed = self.call(group, |conn, _| {
             let request =
                 LeaveGroupRequest { group_id: group, member_id: "", members: (&members).into() };
             let response: LeaveGroupResponse<'_> = conn.call(&request)?;
-            refused(response.error_code, None)?;
+            check_code(response.error_code, None)?;
             let found = response.members.first().context(SILENCE)?;
-            Ok(refused(found.error_code, None)?)
+            Ok(check_code(found.error_code, None)?)
         });
         removed.with_context(|| format!("instance {instance:?} of group {group}"))
     }
 
     /// Sends a request to a group's coordinator. Retries until the timeout if the coordinator has
     /// moved or is not ready.
-    pub(crate) fn ask<T>(
+    pub(crate) fn call<T>(
         &mut self,
         group: &str,
         mut request: impl FnMut(&mut Conn, &Coordinator) -> Result<T>,
@@ -276,7 +277,7 @@ impl Groups {
         Ok(value.expect("a success has set it"))
     }
 
-    /// [`Groups::ask`] without type parameters, so that it is compiled once.
+    /// [`Groups::call`] without type parameters, so that it is compiled once.
     fn retry(
         &mut self,
         group: &str,
@@ -344,9 +345,9 @@ pub(crate) fn list_at(conn: &mut Conn, states: &[&str], kinds: &[&str]) -> Resul
         states_filter: states.to_vec().into(),
         types_filter: kinds.to_vec().into(),
     };
-    let answer: ListGroupsResponse<'_> = conn.call(&request)?;
-    refused(answer.error_code, None)?;
-    let listed = answer.groups.iter().map(|group| Listed {
+    let response: ListGroupsResponse<'_> = conn.call(&request)?;
+    check_code(response.error_code, None)?;
+    let listed = response.groups.iter().map(|group| Listed {
         group: group.group_id.to_owned(),
         // Brokers that report no group type support only classic groups.
         kind: if group.group_type.is_empty() { "classic" } else { group.group_type }.to_owned(),

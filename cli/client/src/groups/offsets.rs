@@ -14,7 +14,7 @@ use wire::msg::offset_delete::{
 use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
 use super::{Committed, Committer, Outcomes, Start, is_coordinator_error};
-use crate::conn::{Conn, is_broken, refused};
+use crate::conn::{Conn, check_code, is_broken};
 use crate::partitions::{TopicPartition, by_topic};
 
 pub(super) fn fetch(
@@ -33,18 +33,18 @@ pub(super) fn fetch(
         true => OffsetFetchRequest { group_id: group, topics: None, ..Default::default() },
         false => OffsetFetchRequest { groups: (&groups).into(), ..Default::default() },
     };
-    let answer: OffsetFetchResponse<'_> = conn.call_at_most(VERSION_OF_NAMES, &request)?;
-    refused(answer.error_code, None)?;
+    let response: OffsetFetchResponse<'_> = conn.call_at_most(VERSION_OF_NAMES, &request)?;
+    check_code(response.error_code, None)?;
     let mut offsets = BTreeMap::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         offsets.extend(topic.partitions.iter().map(|it| {
             let (offset, leader_epoch) = (it.committed_offset, it.committed_leader_epoch);
             let at = TopicPartition::new(topic.name, it.partition_index);
             (at, Committed { offset, leader_epoch })
         }));
     }
-    for found in &answer.groups {
-        refused(found.error_code, None)?;
+    for found in &response.groups {
+        check_code(found.error_code, None)?;
         for topic in &found.topics {
             offsets.extend(topic.partitions.iter().map(|it| {
                 let (offset, leader_epoch) = (it.committed_offset, it.committed_leader_epoch);
@@ -124,12 +124,12 @@ pub(super) fn commit(
         topics: topics.collect::<Vec<_>>().into(),
         ..Default::default()
     };
-    let answer: OffsetCommitResponse<'_> = conn.call_at_most(VERSION_OF_NAMES, &request)?;
+    let response: OffsetCommitResponse<'_> = conn.call_at_most(VERSION_OF_NAMES, &request)?;
     let mut outcomes = Outcomes::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for it in &topic.partitions {
             if is_coordinator_error(ErrorCode(it.error_code)) {
-                refused(it.error_code, None)?;
+                check_code(it.error_code, None)?;
             }
             let at = TopicPartition::new(topic.name, it.partition_index);
             outcomes.insert(at, ErrorCode(it.error_code));
@@ -152,10 +152,10 @@ pub(super) fn delete(
     });
     let request =
         OffsetDeleteRequest { group_id: group, topics: topics.collect::<Vec<_>>().into() };
-    let answer: OffsetDeleteResponse<'_> = conn.call(&request)?;
-    refused(answer.error_code, None)?;
+    let response: OffsetDeleteResponse<'_> = conn.call(&request)?;
+    check_code(response.error_code, None)?;
     let mut outcomes = Outcomes::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         outcomes.extend(topic.partitions.iter().map(|it| {
             let at = TopicPartition::new(topic.name, it.partition_index);
             (at, ErrorCode(it.error_code))

@@ -12,7 +12,7 @@ use wire::msg::describe_share_group_offsets::{
 };
 
 use super::{Groups, SILENCE};
-use crate::conn::{Conn, check_with, refused};
+use crate::conn::{Conn, check_code, check_with};
 use crate::partitions::{TopicPartition, by_topic};
 
 /// A share group's progress in one partition.
@@ -28,7 +28,7 @@ impl Groups {
     /// The partitions that a share group has state for. An unknown group has none.
     pub fn starts(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Start>> {
         let starts =
-            self.ask(group, |conn, _| starts_of(conn, &[group])?.pop().context(SILENCE)?);
+            self.call(group, |conn, _| starts_of(conn, &[group])?.pop().context(SILENCE)?);
         starts.with_context(|| format!("group {group}"))
     }
 
@@ -48,9 +48,9 @@ impl Groups {
             partitions: of.into_iter().map(partition).collect(),
         });
         let request = AlterShareGroupOffsetsRequest { group_id: group, topics: topics.collect() };
-        let set = self.ask(group, |conn, _| {
+        let set = self.call(group, |conn, _| {
             let response: AlterShareGroupOffsetsResponse<'_> = conn.call(&request)?;
-            refused(response.error_code, response.error_message)?;
+            check_code(response.error_code, response.error_message)?;
             for topic in &response.responses {
                 for it in &topic.partitions {
                     let at = TopicPartition::new(topic.topic_name, it.partition_index);
@@ -80,7 +80,7 @@ pub(crate) fn starts_of(
 fn read(
     found: &DescribeShareGroupOffsetsResponseGroup<'_>,
 ) -> Result<BTreeMap<TopicPartition, Start>> {
-    refused(found.error_code, found.error_message)?;
+    check_code(found.error_code, found.error_message)?;
     let mut starts = BTreeMap::new();
     for topic in &found.topics {
         for it in &topic.partitions {

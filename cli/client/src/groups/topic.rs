@@ -9,7 +9,7 @@ use wire::msg::delete_share_group_offsets::{
 
 use super::{Groups, SILENCE};
 use crate::cause::Cause;
-use crate::conn::{check, check_with, refused};
+use crate::conn::{check, check_code, check_with};
 use crate::partitions::TopicPartition;
 
 impl Groups {
@@ -51,9 +51,9 @@ impl Groups {
     fn delete_starts(&mut self, group: &str, topic: &str) -> Result<()> {
         let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic }];
         let request = DeleteShareGroupOffsetsRequest { group_id: group, topics: topics.into() };
-        self.ask(group, |conn, _| {
+        self.call(group, |conn, _| {
             let response: DeleteShareGroupOffsetsResponse<'_> = conn.call(&request)?;
-            refused(response.error_code, response.error_message)?;
+            check_code(response.error_code, response.error_message)?;
             let found = response.responses.first().context(SILENCE)?;
             check_with(found.error_code, found.error_message, topic)
         })

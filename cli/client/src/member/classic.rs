@@ -142,20 +142,20 @@ impl Member<'_> {
                 protocols: (&protocols).into(),
                 reason: None,
             };
-            let joined = self.groups.ask(&options.group, |conn, _| {
-                let answer: JoinGroupResponse<'_> = conn.call_within(JOIN_LIMIT, &request)?;
-                if ErrorCode(answer.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
-                    self.line.set_identity(answer.member_id, -1);
+            let joined = self.groups.call(&options.group, |conn, _| {
+                let response: JoinGroupResponse<'_> = conn.call_within(JOIN_LIMIT, &request)?;
+                if ErrorCode(response.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
+                    self.line.set_identity(response.member_id, -1);
                     return Ok(None);
                 }
-                check(answer.error_code, &format!("group {}", options.group))?;
-                self.line.set_identity(answer.member_id, answer.generation_id);
-                let chosen = answer.protocol_name.unwrap_or_default();
+                check(response.error_code, &format!("group {}", options.group))?;
+                self.line.set_identity(response.member_id, response.generation_id);
+                let chosen = response.protocol_name.unwrap_or_default();
                 let strategy = options.strategies.iter().find(|it| it.name() == chosen);
                 self.strategy =
                     *strategy.with_context(|| format!("{chosen:?} is not one of our assignors"))?;
-                let leads = answer.leader == answer.member_id && !answer.skip_assignment;
-                let members = answer.members.iter().map(|member| {
+                let leads = response.leader == response.member_id && !response.skip_assignment;
+                let members = response.members.iter().map(|member| {
                     Ok(Candidate {
                         id: member.member_id.to_owned(),
                         instance: member.group_instance_id.map(str::to_owned),
@@ -202,10 +202,10 @@ impl Member<'_> {
             protocol_name: Some(self.strategy.name()),
             assignments: (&assignments).into(),
         };
-        self.groups.ask(&self.options.group, |conn, _| {
-            let answer: SyncGroupResponse<'_> = conn.call_within(JOIN_LIMIT, &request)?;
-            check(answer.error_code, &format!("group {}", self.options.group))?;
-            decode_assignment(answer.assignment)
+        self.groups.call(&self.options.group, |conn, _| {
+            let response: SyncGroupResponse<'_> = conn.call_within(JOIN_LIMIT, &request)?;
+            check(response.error_code, &format!("group {}", self.options.group))?;
+            decode_assignment(response.assignment)
         })
     }
 
@@ -254,11 +254,11 @@ impl Member<'_> {
             member_id: &identity.member_id,
             group_instance_id: self.options.instance_id.as_deref(),
         };
-        self.groups.ask(&self.options.group, |conn, _| {
-            let answer: HeartbeatResponse = conn.call(&request)?;
-            let code = ErrorCode(answer.error_code);
+        self.groups.call(&self.options.group, |conn, _| {
+            let response: HeartbeatResponse = conn.call(&request)?;
+            let code = ErrorCode(response.error_code);
             if is_coordinator_error(code) {
-                check(answer.error_code, "the coordinator")?;
+                check(response.error_code, "the coordinator")?;
             }
             Ok(code)
         })
@@ -285,7 +285,7 @@ impl Member<'_> {
             group_instance_id: None,
             reason: Some("the consumer is being closed"),
         }];
-        self.groups.ask(&self.options.group, |conn, _| {
+        self.groups.call(&self.options.group, |conn, _| {
             let mut request =
                 LeaveGroupRequest { group_id: &self.options.group, ..Default::default() };
             // From version 3 on, the request has a list of members.
@@ -293,8 +293,8 @@ impl Member<'_> {
                 3.. => request.members = (&members).into(),
                 _ => request.member_id = &identity.member_id,
             }
-            let answer: LeaveGroupResponse<'_> = conn.call(&request)?;
-            check(answer.error_code, "leaving").context(self.options.group.clone())
+            let response: LeaveGroupResponse<'_> = conn.call(&request)?;
+            check(response.error_code, "leaving").context(self.options.group.clone())
         })
     }
 }

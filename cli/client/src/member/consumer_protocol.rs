@@ -68,7 +68,7 @@ struct Member<'a> {
 }
 
 /// The contents of a heartbeat response.
-struct Answer {
+struct Response {
     epoch: i32,
     interval: Duration,
     target: Option<Vec<(Uuid, Vec<i32>)>>,
@@ -77,12 +77,12 @@ struct Answer {
 impl Member<'_> {
     /// Sends one heartbeat and acts on the response.
     fn turn(&mut self) -> Result<Result<(), Over>> {
-        let answer = self.heartbeat()?;
+        let response = self.heartbeat()?;
         let joined = self.line.identity().epoch == JOINS;
-        self.line.set_identity(&self.line.identity().member_id, answer.epoch);
-        self.interval = answer.interval;
+        self.line.set_identity(&self.line.identity().member_id, response.epoch);
+        self.interval = response.interval;
         self.says_all = false;
-        if let Some(target) = answer.target {
+        if let Some(target) = response.target {
             self.target = Some(self.named(&target)?);
         }
         if joined && self.target.is_none() {
@@ -135,7 +135,7 @@ impl Member<'_> {
         self.line.drain()
     }
 
-    fn heartbeat(&mut self) -> Result<Answer> {
+    fn heartbeat(&mut self) -> Result<Response> {
         let identity = self.line.identity();
         let joins = identity.epoch == JOINS;
         let (names, pattern): (Vec<&str>, _) = match &self.options.wanted {
@@ -158,17 +158,17 @@ impl Member<'_> {
             server_assignor: joins.then_some(self.options.assignor.as_deref()).flatten(),
             topic_partitions: has.map(Into::into),
         };
-        self.groups.ask(&self.options.group, |conn, _| {
-            let answer: ConsumerGroupHeartbeatResponse<'_> = conn.call(&request)?;
+        self.groups.call(&self.options.group, |conn, _| {
+            let response: ConsumerGroupHeartbeatResponse<'_> = conn.call(&request)?;
             let what = format!("group {}", self.options.group);
-            check_with(answer.error_code, answer.error_message, &what)?;
-            let target = answer.assignment.as_ref().map(|assignment| {
+            check_with(response.error_code, response.error_message, &what)?;
+            let target = response.assignment.as_ref().map(|assignment| {
                 let topics = assignment.topic_partitions.iter();
                 topics.map(|topic| (topic.topic_id, topic.partitions.to_vec())).collect()
             });
-            let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0).max(100);
+            let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(100);
             let interval = Duration::from_millis(interval);
-            Ok(Answer { epoch: answer.member_epoch, interval, target })
+            Ok(Response { epoch: response.member_epoch, interval, target })
         })
     }
 
@@ -206,18 +206,22 @@ impl Member<'_> {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: &self.options.group,
             member_id: &identity.member_id,
-            member_epoch: if self.options.instance_id.is_some() { IS_AWAY } else { LEAVES },
+            member_epoch: if self.options.instance_id.is_some() {
+                IS_AWAY
+            } else {
+                LEAVE_GROUP_EPOCH
+            },
             instance_id: self.options.instance_id.as_deref(),
             ..Default::default()
         };
-        self.groups.ask(&self.options.group, |conn, _| {
-            let answer: ConsumerGroupHeartbeatResponse<'_> = conn.call(&request)?;
-            check_with(answer.error_code, answer.error_message, "leaving")
+        self.groups.call(&self.options.group, |conn, _| {
+            let response: ConsumerGroupHeartbeatResponse<'_> = conn.call(&request)?;
+            check_with(response.error_code, response.error_message, "leaving")
         })
     }
 }
 
 /// Member epochs with special meanings.
 const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;
 const IS_AWAY: i32 = -2;

@@ -52,7 +52,7 @@ pub(super) fn run(options: &MemberOptions, line: &Line) -> Result<()> {
             },
         };
         if line.order(Instant::now() + pause).is_err() {
-            (request.member_epoch, request.subscribed_topic_names) = (LEAVES, None);
+            (request.member_epoch, request.subscribed_topic_names) = (LEAVE_GROUP_EPOCH, None);
             return heartbeat(&mut groups, &request).map(drop);
         }
     }
@@ -66,7 +66,7 @@ struct Response {
 }
 
 fn heartbeat(groups: &mut Groups, request: &ShareGroupHeartbeatRequest<'_>) -> Result<Response> {
-    groups.ask(request.group_id, |conn, _| {
+    groups.call(request.group_id, |conn, _| {
         let response: ShareGroupHeartbeatResponse<'_> = conn.call(request)?;
         let what = format!("share group {}", request.group_id);
         check_with(response.error_code, response.error_message, &what)?;
@@ -94,4 +94,4 @@ fn named(
 
 /// Member epochs with special meanings.
 const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;

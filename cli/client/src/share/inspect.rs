@@ -8,7 +8,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::share_inspect::{ShareInspectRequest, ShareInspectResponse, action};
 
 use crate::cluster::Cluster;
-use crate::conn::{Refusal, code_of, is_broken, refused};
+use crate::conn::{Rejection, check_code, code_of, is_broken};
 use crate::partitions::TopicPartition;
 use crate::retries::Retries;
 
@@ -56,13 +56,13 @@ fn send(
     loop {
         let topic = cluster.find(&at.topic)?;
         let sent = match topic.partition(at.partition).filter(|it| it.leader >= 0) {
-            None => Err(Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None).into()),
+            None => Err(Rejection::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None).into()),
             Some(partition) => cluster.on_broker(partition.leader, |conn| {
                 if conn.version::<ShareInspectRequest<'_>>().is_err() {
                     return Ok(None);
                 }
                 let response: ShareInspectResponse = conn.call(&request)?;
-                refused(response.error_code, response.error_message.as_deref())?;
+                check_code(response.error_code, response.error_message.as_deref())?;
                 Ok(Some(response))
             }),
         };

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
         Some(printer) => printer.write(&format, out, record),
         None => format.write(out, record),
     })?;
-    if let Some(printer) = printer.filter(|_| interrupt.asked().is_none()) {
+    if let Some(printer) = printer.filter(|_| interrupt.requested().is_none()) {
         printer.finish()?;
     }
     Ok(read.exit_code())

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use client::conn::{Conn, refused};
+use client::conn::{Conn, check_code};
 use client::facts;
 use client::gaps::Gaps;
 use client::observer::Observer;
@@ -124,7 +124,7 @@ fn settings(
     let up = survey.nodes.iter().filter(|(_, facts)| facts.is_ok());
     let targets =
         up.filter_map(|(id, _)| Some(((*id, std::mem::take(&mut topics)), survey.address(*id)?)));
-    let ask = |conn: &mut Conn, (id, topics): &(i32, Vec<String>)| {
+    let send_request = |conn: &mut Conn, (id, topics): &(i32, Vec<String>)| {
         let mut lines = features(conn)?;
         lines.extend(configs(conn, BROKER, &[id.to_string()])?);
         for names in topics.chunks(100) {
@@ -132,7 +132,7 @@ fn settings(
         }
         Ok(lines)
     };
-    let found = facts::in_parallel(&observer.access, targets.collect(), until, ask);
+    let found = facts::in_parallel(&observer.access, targets.collect(), until, send_request);
     found.map(|((id, _), lines)| (id, lines)).collect()
 }
 
@@ -157,7 +157,7 @@ fn configs(conn: &mut Conn, resource_type: i8, names: &[String]) -> Result<Vec<S
     let mut lines = Vec::new();
     for result in &response.results {
         let name = result.resource_name;
-        if let Err(rejection) = refused(result.error_code, None) {
+        if let Err(rejection) = check_code(result.error_code, None) {
             anyhow::ensure!(resource_type == TOPIC, rejection);
             lines.push(format!("topic {name}: {rejection}"));
         }

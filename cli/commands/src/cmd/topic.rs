@@ -207,8 +207,8 @@ fn move_to(
     let topics = vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.into() }];
     let dirs = vec![AlterReplicaLogDir { path: to, topics: topics.into() }];
     let request = AlterReplicaLogDirsRequest { dirs: dirs.into(), ..Default::default() };
-    let answer: AlterReplicaLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
-    for result in answer.results.iter().flat_map(|topic| topic.partitions.to_vec()) {
+    let response: AlterReplicaLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
+    for result in response.results.iter().flat_map(|topic| topic.partitions.to_vec()) {
         let index = result.partition_index;
         check(result.error_code, &format!("{topic}-{index} to {to}"))?;
         println!("Moving {topic}-{index} to {to}.");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use client::conn::Refusal;
+use client::conn::Rejection;
 use client::gaps::Gaps;
 use client::groups::{Groups, Listed, list_known};
 use client::names;
@@ -283,7 +283,7 @@ fn delete_offsets(groups: &mut Groups, options: &Options) -> Result<()> {
     let name = &options.group[0];
     let (mut partitions, mut rows) = (Vec::new(), Vec::new());
     let failure =
-        |code: ErrorCode| format!("Error: {}", exception(&Refusal::new(code.0, None).into()));
+        |code: ErrorCode| format!("Error: {}", exception(&Rejection::new(code.0, None).into()));
     for topic in &options.topic {
         match partitions_of(groups, std::slice::from_ref(topic)) {
             Ok(found) => partitions.extend(found),
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn command_lines_are_kafkas() {
-        let wrong = |args: &[&str]| options(args).expect_err("refused").0;
+        let wrong = |args: &[&str]| options(args).expect_err("rejected").0;
         assert!(wrong(&[]).contains("exactly one action"));
         assert!(wrong(&["--list", "--describe"]).contains("exactly one action"));
         assert!(wrong(&["--describe"]).contains("[all-groups], [group]"));

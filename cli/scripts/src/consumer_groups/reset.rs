@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::conn::{code_of, refusal};
+use client::conn::{code_of, rejection};
 use client::groups::Groups;
 use client::reset::{
     NoCommittedOffset, Note, Offsets, Plan, Scope, Target, commit, is_inactive, plan,
@@ -104,7 +104,7 @@ fn reset(groups: &mut Groups, command: &Command) -> Result<()> {
         let offsets = match state(groups, &name)? {
             state if is_inactive(&state) => {
                 let Plan { offsets, notes } = plan(groups, &name, &scope, &target)
-                    .map_err(|error| refusal(&error).cloned().map_or(error, Into::into))?;
+                    .map_err(|error| rejection(&error).cloned().map_or(error, Into::into))?;
                 notes.iter().for_each(|note| tell(note, &offsets));
                 offsets
             }

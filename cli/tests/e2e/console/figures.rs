@@ -114,7 +114,7 @@ fn fill(nodes: &[Broker]) {
         eventually("the group's coordinator accepts the commit", LIMIT, || {
             let is_accepted = |stream: &mut std::net::TcpStream| {
                 stream.write_all(&commit).expect("a small request");
-                matches!(raw::read_frame(stream, LIMIT), Met::Answered(it) if it.ends_with(&[0, 0]))
+                matches!(raw::read_frame(stream, LIMIT), Met::Responded(it) if it.ends_with(&[0, 0]))
             };
             streams.iter_mut().any(is_accepted).then_some(())
         });

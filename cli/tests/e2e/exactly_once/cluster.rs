@@ -114,7 +114,7 @@ fn transactions_span_our_broker_and_apache_kafkas() {
     }
     let leaders = |topic: &str, partitions: &[i32]| -> BTreeSet<i32> {
         let metadata = client::consumer(address, &[]).fetch_metadata(Some(topic), LIMIT);
-        let metadata = metadata.expect("an answer");
+        let metadata = metadata.expect("a response");
         let all = metadata.topics()[0].partitions().iter();
         all.filter(|it| partitions.contains(&it.id())).map(|it| it.leader()).collect()
     };

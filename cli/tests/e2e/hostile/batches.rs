@@ -89,23 +89,23 @@ fn produce(broker: &Broker, topic: &str, records: &[u8]) -> Option<i16> {
     let data = Bytes::new().i32(1).string(topic).i32(1).raw(&partition.0);
     let body = Bytes::new().i16(-1).i16(-1).i32(5000).raw(&data.0);
     match raw::meet(broker.socket_address(), &body.request(0, 7, false), raw::LIMIT) {
-        Met::Answered(answer) => {
+        Met::Responded(response) => {
             // Skip the correlation id, topic count, topic name, partition count and index.
             let at = 4 + 4 + 2 + topic.len() + 4 + 4;
-            Some(i16::from_be_bytes([answer[at], answer[at + 1]]))
+            Some(i16::from_be_bytes([response[at], response[at + 1]]))
         }
         Met::Closed => None,
-        Met::Silent => panic!("no answer"),
+        Met::Silent => panic!("no response"),
     }
 }
 
 fn end(broker: &Broker, topic: &str) -> i64 {
     let consumer = client::consumer(broker.address(), &[]);
-    consumer.fetch_watermarks(topic, 0, LIMIT).expect("an answer").1
+    consumer.fetch_watermarks(topic, 0, LIMIT).expect("a response").1
 }
 
 #[test]
-fn a_batch_that_lies_is_refused_and_writes_nothing() {
+fn a_batch_that_lies_is_rejected_and_writes_nothing() {
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
     create_topic(broker.address(), "lied-to", 1, &[]);
@@ -128,10 +128,10 @@ fn a_batch_that_lies_is_refused_and_writes_nothing() {
         ("a long record", Batch { records: vec![0xfe, 255, 255, 255, 15, 0, 0, 0], ..lawful() }),
         ("an endless varint", Batch { records: vec![0x80; 8], ..lawful() }),
     ];
-    let refusals = [CORRUPT_MESSAGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_RECORD];
+    let rejections = [CORRUPT_MESSAGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_RECORD];
     for (name, batch) in cases {
         let code = produce(&broker, "lied-to", &batch.bytes());
-        assert!(code.is_none_or(|code| refusals.contains(&code)), "{name}: error {code:?}");
+        assert!(code.is_none_or(|code| rejections.contains(&code)), "{name}: error {code:?}");
     }
     let whole = lawful().bytes();
     for length in [0, 1, 11, 12, 60, whole.len() - 1] {
@@ -162,8 +162,8 @@ fn a_decompression_bomb_is_bounded() {
         let producer = Producer::new(broker.address(), &settings);
         let end = producer.send_all("bombed", std::slice::from_ref(&zeros));
         // Kafka does the same: decompressed, the batch exceeds max.message.bytes.
-        let refused = KafkaError::MessageProduction(RDKafkaErrorCode::MessageSizeTooLarge);
-        assert_eq!(end, [Err(refused)], "{codec}");
+        let rejected = KafkaError::MessageProduction(RDKafkaErrorCode::MessageSizeTooLarge);
+        assert_eq!(end, [Err(rejected)], "{codec}");
     }
     assert_eq!(end(&broker, "bombed"), 0);
     witness.finish();

@@ -69,11 +69,11 @@ fn assert_dealt_with(address: SocketAddr, request: &[u8], what: &str) {
     loop {
         match raw::read_frame(&mut stream, LIMIT) {
             Met::Closed => break,
-            Met::Silent => panic!("{what}: no answer"),
-            Met::Answered(body) => match body[..4] {
+            Met::Silent => panic!("{what}: no response"),
+            Met::Responded(body) => match body[..4] {
                 [0, 0, 0, 8] => break,
                 [0, 0, 0, 7] => {}
-                _ => panic!("{what}: an answer to nothing asked"),
+                _ => panic!("{what}: a response to nothing asked"),
             },
         }
     }
@@ -123,7 +123,7 @@ fn every_api_survives_damaged_requests() {
 }
 
 #[test]
-fn a_small_produce_body_with_a_huge_count_is_refused() {
+fn a_small_produce_body_with_a_huge_count_is_rejected() {
     let mut broker = super::broker();
     // No transaction, acks, timeout, then 2^31-1 topics: twelve bytes.
     let body = Bytes::new().i16(-1).i16(1).i32(1000).i32(i32::MAX);
@@ -134,12 +134,12 @@ fn a_small_produce_body_with_a_huge_count_is_refused() {
 }
 
 #[test]
-fn a_transactional_id_is_refused_by_name() {
+fn a_transactional_id_is_rejected_by_name() {
     let mut broker = super::broker();
     let body = Bytes::new().string("payments").i32(1000);
     let met = raw::meet(broker.socket_address(), &body.request(22, 0, false), LIMIT);
-    let Met::Answered(answer) = met else { panic!("{met:?}") };
+    let Met::Responded(response) = met else { panic!("{met:?}") };
     // After the correlation id and throttle time comes the error code, which must not be NONE.
-    assert_ne!(answer[8..10], [0, 0]);
+    assert_ne!(response[8..10], [0, 0]);
     super::assert_unharmed(&mut broker);
 }

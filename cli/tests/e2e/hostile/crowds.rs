@@ -128,7 +128,7 @@ fn large_frames_begun_and_left_are_bounded() {
 }
 
 #[test]
-fn requests_without_reading_the_answers_are_held_back() {
+fn requests_without_reading_the_responses_are_held_back() {
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
     let request = Bytes::new().i32(-1).request(3, 1, false);
@@ -168,7 +168,7 @@ fn slow_readers_do_not_pin_memory() {
     let mut reader = readers.into_iter().next_back().expect("300");
     reader.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
     let mut length = [0; 4];
-    std::io::Read::read_exact(&mut reader, &mut length).expect("an answer");
+    std::io::Read::read_exact(&mut reader, &mut length).expect("a response");
     assert!(i32::from_be_bytes(length) > 900_000);
     super::assert_unharmed(&mut broker);
 }
@@ -206,7 +206,7 @@ fn requests_for_very_many_partitions_are_bounded() {
 }
 
 #[test]
-fn large_answers_that_nobody_takes_are_bounded() {
+fn large_responses_that_nobody_takes_are_bounded() {
     let mut broker = super::broker();
     for number in 0..10 {
         create_topic(broker.address(), &format!("broad-{number}"), 100, &[]);
@@ -246,7 +246,7 @@ fn connections_come_and_go() {
     for round in 0..3000 {
         if round % 3 == 0 {
             let met = raw::meet(broker.socket_address(), &versions, raw::LIMIT);
-            assert!(matches!(met, Met::Answered(_)), "round {round}: {met:?}");
+            assert!(matches!(met, Met::Responded(_)), "round {round}: {met:?}");
         } else {
             drop(crowd(&broker, 1, &versions[..round % versions.len()]));
         }

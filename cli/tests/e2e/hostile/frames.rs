@@ -76,7 +76,7 @@ fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
     for version in [6, 99, i16::MAX, -1] {
         let bytes = Bytes::new().raw(&noise(40, 1)).request(18, version, true);
         let met = raw::meet(broker.socket_address(), &bytes, LIMIT);
-        let Met::Answered(body) = met else { panic!("version {version}: {met:?}") };
+        let Met::Responded(body) = met else { panic!("version {version}: {met:?}") };
         // A version 0 response: correlation id, UNSUPPORTED_VERSION, a count, and the version
         // ranges.
         assert_eq!(body[..6], [0, 0, 0, 7, 0, 35], "version {version}");
@@ -99,6 +99,6 @@ fn a_frame_cut_short_hurts_nobody() {
     for byte in &whole {
         stream.write_all(&[*byte]).expect("an open connection");
     }
-    assert!(matches!(raw::read_frame(&mut stream, LIMIT), Met::Answered(_)));
+    assert!(matches!(raw::read_frame(&mut stream, LIMIT), Met::Responded(_)));
     super::assert_unharmed(&mut broker);
 }

@@ -146,12 +146,12 @@ fn feature_levels_go_down_and_up() {
     let said = programs.run(tool, &["disable", "--feature", "streams.version"]);
     assert!(said.contains("streams.version was disabled."), "{said}");
     assert_eq!(level("streams.version"), "0");
-    let refused = programs.refused(tool, &["upgrade", "--feature", "foo=1"]);
+    let rejected = programs.rejected(tool, &["upgrade", "--feature", "foo=1"]);
     let why = "Invalid update version 1 for feature foo. Local controller 1 does not support this \
                feature.";
-    assert!(refused.contains(why), "{refused}");
-    let refused = programs.refused(tool, &["downgrade", "--release-version", "4.2"]);
-    assert!(refused.contains("it might delete metadata information"), "{refused}");
+    assert!(rejected.contains(why), "{rejected}");
+    let rejected = programs.rejected(tool, &["downgrade", "--release-version", "4.2"]);
+    assert!(rejected.contains("it might delete metadata information"), "{rejected}");
     programs.run(tool, &["upgrade", "--release-version", "4.3"]);
     assert_eq!(level("transaction.version"), "2");
     assert_eq!(level("streams.version"), "1");
@@ -165,8 +165,8 @@ fn brokers_are_unregistered_but_not_this_one() {
         let arguments = ["unregister", "--bootstrap-server", programs.address(), "--id", id];
         programs.java.finish("org.apache.kafka.tools.ClusterTool", &arguments, b"").expect_failure()
     };
-    let refused = unregister("7");
-    assert!(refused.contains("Broker ID 7 is not currently registered"), "{refused}");
-    let refused = unregister("1");
-    assert!(refused.contains("cannot be removed"), "{refused}");
+    let rejected = unregister("7");
+    assert!(rejected.contains("Broker ID 7 is not currently registered"), "{rejected}");
+    let rejected = unregister("1");
+    assert!(rejected.contains("cannot be removed"), "{rejected}");
 }

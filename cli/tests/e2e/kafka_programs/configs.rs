@@ -35,8 +35,8 @@ fn a_topics_configs_change() {
     assert!(all.contains("max.message.bytes=1048588"), "{all}");
 
     let wrong = ["--alter", "--add-config", "retention.ms=soon"];
-    let refused = programs.refused(CONFIGS, &[&scope[..], &wrong].concat());
-    assert!(refused.contains("Invalid value soon for configuration retention.ms"), "{refused}");
+    let rejected = programs.rejected(CONFIGS, &[&scope[..], &wrong].concat());
+    assert!(rejected.contains("Invalid value soon for configuration retention.ms"), "{rejected}");
 }
 
 #[test]
@@ -57,8 +57,8 @@ fn broker_configs_change_for_one_and_for_all() {
     let all = programs.run(CONFIGS, &[&one[..], &["--describe", "--all"]].concat());
     assert!(all.contains("  advertised.listeners="), "{all}");
     let fixed = ["--alter", "--add-config", "node.id=7"];
-    let refused = programs.refused(CONFIGS, &[&one[..], &fixed].concat());
-    assert!(refused.contains("Cannot update these configs dynamically"), "{refused}");
+    let rejected = programs.rejected(CONFIGS, &[&one[..], &fixed].concat());
+    assert!(rejected.contains("Cannot update these configs dynamically"), "{rejected}");
 }
 
 #[test]
@@ -93,10 +93,10 @@ fn a_groups_configs_change_and_hold() {
     assert!(listed.contains(&group), "{listed}");
 
     let wrong = ["--alter", "--add-config", "consumer.session.timeout.ms=10"];
-    let refused = programs.refused(CONFIGS, &[&scope[..], &wrong].concat());
+    let rejected = programs.rejected(CONFIGS, &[&scope[..], &wrong].concat());
     let said = "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. \
                 (the limit is the broker's group.consumer.min.session.timeout.ms)";
-    assert!(refused.contains(said), "{refused}");
+    assert!(rejected.contains(said), "{rejected}");
     run(&["--alter", "--delete-config", "consumer.heartbeat.interval.ms"]);
     assert!(!run(&["--describe"]).contains("heartbeat"));
 }
@@ -119,8 +119,8 @@ fn client_metrics_are_listed_and_kept() {
         assert!(described.contains(line), "{line} is not in\n{described}");
     }
     let wrong = ["--alter", "--name", "basic", "--match", "a=b"];
-    let refused = programs.refused(tool, &wrong);
-    assert!(refused.contains("Illegal client matching pattern: a=b"), "{refused}");
+    let rejected = programs.rejected(tool, &wrong);
+    assert!(rejected.contains("Illegal client matching pattern: a=b"), "{rejected}");
     programs.run(tool, &["--delete", "--name", "basic"]);
     assert_eq!(programs.run(tool, &["--list"]).trim(), "");
 }
@@ -199,6 +199,6 @@ fn levels_of_loggers_change_what_is_logged() {
     run(&["--alter", "--delete-config", "net.meta"]);
     assert!(run(&["--describe"]).contains("net.meta=ERROR"));
     let wrong = ["--alter", "--add-config", "nope=DEBUG"];
-    let refused = programs.refused(CONFIGS, &[&scope[..], &wrong].concat());
-    assert!(refused.contains("Invalid broker logger(s): nope"), "{refused}");
+    let rejected = programs.rejected(CONFIGS, &[&scope[..], &wrong].concat());
+    assert!(rejected.contains("Invalid broker logger(s): nope"), "{rejected}");
 }

@@ -107,8 +107,8 @@ fn a_group_in_use_is_not_deleted() {
     let row = described.lines().find(|line| line.contains("rdkafka")).expect("a member");
     let fields: Vec<&str> = row.split_whitespace().collect();
     assert_eq!((fields[0], fields[2], fields[4]), (&*group, "/127.0.0.1", "2"), "{described}");
-    let refused = programs.run(GROUPS, &["--delete", "--group", &group]);
-    assert!(refused.contains("GroupNotEmptyException"), "{refused}");
+    let rejected = programs.run(GROUPS, &["--delete", "--group", &group]);
+    assert!(rejected.contains("GroupNotEmptyException"), "{rejected}");
 }
 
 #[test]
@@ -151,8 +151,8 @@ fn a_consumer_group_is_read_described_and_deleted() {
     assert_eq!(kinds(&["--group-type", "classic"]), (None, old.clone()));
     assert_eq!(kinds(&["--protocol", "consumer", "--group-type", "classic"]), (None, old));
     assert_eq!(kinds(&["--share"]), (None, None));
-    let refused = programs.run(GROUPS, &["--delete", "--group", &group]);
-    assert!(refused.contains("GroupNotEmptyException"), "{refused}");
+    let rejected = programs.run(GROUPS, &["--delete", "--group", &group]);
+    assert!(rejected.contains("GroupNotEmptyException"), "{rejected}");
     drop(member);
     let said = programs.run(GROUPS, &["--delete", "--group", &group]);
     assert!(said.contains("was successful"), "{said}");
@@ -185,8 +185,8 @@ fn a_consumer_group_is_reset() {
     rdkafka::consumer::Consumer::subscribe(&member, &[&topic]).expect("a topic's name");
     produce(programs.address(), &[], &topic, &[Record::of("more").to(0)]);
     crate::support::client::take(&member, 1);
-    let refused = reset();
-    assert!(refused.contains("only be reset if the group"), "{refused}");
+    let rejected = reset();
+    assert!(rejected.contains("only be reset if the group"), "{rejected}");
     assert_eq!(offsets(&programs, &topic, &group), [pair("5", "6"), pair("5", "5")]);
 }
 

@@ -77,7 +77,7 @@ impl Load {
         self.collect();
         assert_eq!(self.acked.len(), self.sent);
         let consumer = client::consumer(address, &[]);
-        let (low, high) = consumer.fetch_watermarks(TOPIC, 0, LIMIT).expect("an answer");
+        let (low, high) = consumer.fetch_watermarks(TOPIC, 0, LIMIT).expect("a response");
         assert_eq!((low, high), (0, i64::try_from(self.sent).expect("few")));
         client::assign(&consumer, TOPIC, 0, Offset::Beginning);
         for (number, message) in client::take(&consumer, self.sent).iter().enumerate() {
@@ -195,13 +195,13 @@ fn a_partition_moves_under_load_and_over_a_kill() {
 }
 
 #[test]
-fn a_move_that_cannot_be_is_refused() {
+fn a_move_that_cannot_be_is_rejected() {
     let disks = broker::home();
     let roots: [PathBuf; 2] = ["one", "two"].map(|name| disks.path().join(name));
     let setting = format!("log.dirs={},{}", roots[0].display(), roots[1].display());
     let Some(programs) = Programs::with(&[&setting]) else { return };
     create_topic(programs.address(), TOPIC, 1, &[]);
     let file = plan(&programs, &disks.path().join("nowhere"));
-    let said = programs.refused(REASSIGN, &["--reassignment-json-file", &file, "--execute"]);
+    let said = programs.rejected(REASSIGN, &["--reassignment-json-file", &file, "--execute"]);
     assert!(said.contains("LogDirNotFoundException"), "{said}");
 }

@@ -62,7 +62,7 @@ impl Programs {
     }
 
     /// All output of a program that must fail.
-    fn refused(&self, class: &str, arguments: &[&str]) -> String {
+    fn rejected(&self, class: &str, arguments: &[&str]) -> String {
         self.java.finish(class, &self.with_address(arguments), b"").expect_failure()
     }
 

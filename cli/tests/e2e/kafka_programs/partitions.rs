@@ -39,7 +39,7 @@ fn the_preferred_leader_leads() {
         assert!(said.contains(&expected), "{said}");
     }
     let nowhere = ["--election-type", "preferred", "--topic", "nowhere", "--partition", "0"];
-    programs.refused(tool, &nowhere);
+    programs.rejected(tool, &nowhere);
 }
 
 #[test]

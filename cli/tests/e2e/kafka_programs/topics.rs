@@ -14,7 +14,7 @@ fn a_topic_lives_and_dies() {
     let created = programs.run(TOPICS, &create.concat());
     assert!(created.contains(&format!("Created topic {topic}.")), "{created}");
 
-    let again = programs.refused(TOPICS, &[&["--create"], &on[..]].concat());
+    let again = programs.rejected(TOPICS, &[&["--create"], &on[..]].concat());
     assert!(again.contains(&format!("Topic '{topic}' already exists.")), "{again}");
 
     let listed = programs.run(TOPICS, &["--list"]);
@@ -40,28 +40,28 @@ fn a_topic_lives_and_dies() {
     programs.run(TOPICS, &[&["--alter", "--partitions", "5"], &on[..]].concat());
     let described = programs.run(TOPICS, &[&["--describe"], &on[..]].concat());
     assert!(described.contains("PartitionCount: 5"), "{described}");
-    let shrunk = programs.refused(TOPICS, &[&["--alter", "--partitions", "1"], &on[..]].concat());
+    let shrunk = programs.rejected(TOPICS, &[&["--alter", "--partitions", "1"], &on[..]].concat());
     assert!(shrunk.contains("The topic") && shrunk.contains("currently has 5"), "{shrunk}");
 
     programs.run(TOPICS, &[&["--delete"], &on[..]].concat());
-    let gone = programs.refused(TOPICS, &[&["--describe"], &on[..]].concat());
+    let gone = programs.rejected(TOPICS, &[&["--describe"], &on[..]].concat());
     assert!(gone.contains(&format!("Topic '{topic}' does not exist as expected")), "{gone}");
-    let gone = programs.refused(TOPICS, &["--describe", "--topic-id", id]);
+    let gone = programs.rejected(TOPICS, &["--describe", "--topic-id", id]);
     assert!(gone.contains(&format!("TopicId '{id}' does not exist as expected")), "{gone}");
 }
 
 #[test]
-fn refusals_carry_kafkas_words() {
+fn rejections_carry_kafkas_words() {
     let Some(programs) = Programs::start() else { return };
     let topic = unique("java-refused");
-    let refusal = |arguments: &[&str]| {
+    let rejection = |arguments: &[&str]| {
         let arguments = [&["--create", "--topic", &topic], arguments].concat();
-        programs.refused(TOPICS, &arguments)
+        programs.rejected(TOPICS, &arguments)
     };
-    let replicas = refusal(&["--replication-factor", "3"]);
+    let replicas = rejection(&["--replication-factor", "3"]);
     assert!(replicas.contains("Unable to replicate the partition 3 time(s)"), "{replicas}");
-    let value = refusal(&["--config", "retention.ms=soon"]);
+    let value = rejection(&["--config", "retention.ms=soon"]);
     assert!(value.contains("Invalid value soon for configuration retention.ms"), "{value}");
-    let partitions = refusal(&["--partitions", "0"]);
+    let partitions = rejection(&["--partitions", "0"]);
     assert!(partitions.contains("must be greater than 0"), "{partitions}");
 }

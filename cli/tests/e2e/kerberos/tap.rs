@@ -102,7 +102,7 @@ fn send_token(stream: &mut TcpStream, token: &[u8]) -> Met {
 /// Sends a Metadata request, and returns whether the next frame is its response.
 pub(super) fn is_served(stream: &mut TcpStream) -> bool {
     let reaction = send(stream, &Bytes::new().i32(0).request(3, 1, false));
-    matches!(reaction, Met::Answered(frame) if frame.windows(9).any(|it| it == b"localhost"))
+    matches!(reaction, Met::Responded(frame) if frame.windows(9).any(|it| it == b"localhost"))
 }
 
 pub(super) fn send(stream: &mut TcpStream, frame: &[u8]) -> Met {
@@ -114,7 +114,7 @@ pub(super) fn send(stream: &mut TcpStream, frame: &[u8]) -> Met {
 #[track_caller]
 pub(super) fn body(reaction: Met) -> Vec<u8> {
     match reaction {
-        Met::Answered(frame) => frame,
+        Met::Responded(frame) => frame,
         other => panic!("no frame: {other:?}"),
     }
 }

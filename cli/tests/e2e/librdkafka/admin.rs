@@ -14,32 +14,32 @@ use crate::support::client::{
 use crate::support::{eventually, unique};
 
 /// Tries to create this topic, and returns the error code.
-fn refusal(broker: &Broker, topic: &NewTopic<'_>) -> RDKafkaErrorCode {
+fn rejection(broker: &Broker, topic: &NewTopic<'_>) -> RDKafkaErrorCode {
     let results = block_on(admin(broker.address()).create_topics([topic], &options()));
-    let mut results = results.expect("an answer");
-    results.remove(0).expect_err("a refusal").1
+    let mut results = results.expect("a response");
+    results.remove(0).expect_err("a rejection").1
 }
 
 #[test]
-fn topics_that_cannot_be_are_refused() {
+fn topics_that_cannot_be_are_rejected() {
     let broker = Broker::start();
     let name = unique("refused");
     let topic =
         |partitions, replicas| NewTopic::new(&name, partitions, TopicReplication::Fixed(replicas));
-    assert_eq!(refusal(&broker, &topic(0, 1)), RDKafkaErrorCode::InvalidPartitions);
-    assert_eq!(refusal(&broker, &topic(1, 3)), RDKafkaErrorCode::InvalidReplicationFactor);
+    assert_eq!(rejection(&broker, &topic(0, 1)), RDKafkaErrorCode::InvalidPartitions);
+    assert_eq!(rejection(&broker, &topic(1, 3)), RDKafkaErrorCode::InvalidReplicationFactor);
     let unknown = topic(1, 1).set("no.such.key", "1");
-    assert_eq!(refusal(&broker, &unknown), RDKafkaErrorCode::InvalidConfig);
+    assert_eq!(rejection(&broker, &unknown), RDKafkaErrorCode::InvalidConfig);
     let wrong = topic(1, 1).set("retention.ms", "soon");
-    assert_eq!(refusal(&broker, &wrong), RDKafkaErrorCode::InvalidConfig);
+    assert_eq!(rejection(&broker, &wrong), RDKafkaErrorCode::InvalidConfig);
     let named = NewTopic::new("not/a/name", 1, TopicReplication::Fixed(1));
-    assert_eq!(refusal(&broker, &named), RDKafkaErrorCode::InvalidTopic);
+    assert_eq!(rejection(&broker, &named), RDKafkaErrorCode::InvalidTopic);
     let elsewhere = NewTopic::new(&name, 1, TopicReplication::Variable(&[&[4711]]));
     let code = RDKafkaErrorCode::InvalidReplicaAssignment;
-    assert_eq!(refusal(&broker, &elsewhere), code);
+    assert_eq!(rejection(&broker, &elsewhere), code);
 
     create_topic(broker.address(), &name, 1, &[]);
-    assert_eq!(refusal(&broker, &topic(1, 1)), RDKafkaErrorCode::TopicAlreadyExists);
+    assert_eq!(rejection(&broker, &topic(1, 1)), RDKafkaErrorCode::TopicAlreadyExists);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_dry_run_creates_nothing() {
     let topic = NewTopic::new(&name, 1, TopicReplication::Fixed(1));
     let dry = options().validate_only(true);
     let results = block_on(admin(broker.address()).create_topics([&topic], &dry));
-    assert_eq!(results.expect("an answer"), [Ok(name.clone())]);
+    assert_eq!(results.expect("a response"), [Ok(name.clone())]);
     // The topic can still be created, so the request above did not create it.
     create_topic(broker.address(), &name, 1, &[]);
 }
@@ -63,7 +63,7 @@ fn a_topic_grows_and_does_not_shrink() {
     let resize = |to| {
         let request = NewPartitions::new(&name, to);
         let results = block_on(admin.create_partitions([&request], &options()));
-        results.expect("an answer").remove(0)
+        results.expect("a response").remove(0)
     };
     assert_eq!(resize(4), Ok(name.clone()));
     assert_eq!(resize(2), Err((name.clone(), RDKafkaErrorCode::InvalidPartitions)));
@@ -80,14 +80,14 @@ fn a_deleted_topic_is_gone_and_its_name_is_free() {
     let admin = admin(broker.address());
     let delete = || {
         let results = block_on(admin.delete_topics(&[&name], &options()));
-        results.expect("an answer").remove(0)
+        results.expect("a response").remove(0)
     };
     assert_eq!(delete(), Ok(name.clone()));
     let unknown = RDKafkaErrorCode::UnknownTopicOrPartition;
     eventually("it is gone", LIMIT, || (delete() == Err((name.clone(), unknown))).then_some(()));
     create_topic(broker.address(), &name, 2, &[]);
     let watcher = consumer(broker.address(), &[]);
-    assert_eq!(watcher.fetch_watermarks(&name, 1, LIMIT).expect("an answer"), (0, 0));
+    assert_eq!(watcher.fetch_watermarks(&name, 1, LIMIT).expect("a response"), (0, 0));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn configs_are_described_and_altered() {
     let assert_value = |key: &str, value: &str, source: ConfigSource| {
         eventually(&format!("{key} is {value} by {source:?}"), LIMIT, || {
             let described = block_on(admin.describe_configs([&topic], &options()));
-            let resource = described.expect("an answer").remove(0).expect("a topic");
+            let resource = described.expect("a response").remove(0).expect("a topic");
             let entry = resource.get(key)?;
             (entry.value.as_deref() == Some(value) && entry.source == source).then_some(())
         });
@@ -113,7 +113,7 @@ fn configs_are_described_and_altered() {
     let alter = |key: &str, value: &str| {
         let request = AlterConfig::new(ResourceSpecifier::Topic(&name)).set(key, value);
         let results = block_on(admin.alter_configs([&request], &options()));
-        assert_eq!(results.expect("an answer").len(), 1);
+        assert_eq!(results.expect("a response").len(), 1);
     };
     alter("max.message.bytes", "5000");
     assert_value("max.message.bytes", "5000", ConfigSource::DynamicTopic);
@@ -135,13 +135,13 @@ fn records_are_deleted_up_to_an_offset() {
     let delete = |before| {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&name, 0, before).expect("an offset");
-        let result = block_on(admin.delete_records(&list, &options())).expect("an answer");
+        let result = block_on(admin.delete_records(&list, &options())).expect("a response");
         let element = &result.elements()[0];
         element.error().map(|()| element.offset())
     };
     assert_eq!(delete(Offset::Offset(7)), Ok(Offset::Offset(7)));
     let watcher = consumer(broker.address(), &[]);
-    let ends = || watcher.fetch_watermarks(&name, 0, LIMIT).expect("an answer");
+    let ends = || watcher.fetch_watermarks(&name, 0, LIMIT).expect("a response");
     assert_eq!(ends(), (7, 20));
     let beyond = delete(Offset::Offset(21)).expect_err("beyond the end");
     assert_eq!(beyond.rdkafka_error_code(), Some(RDKafkaErrorCode::OffsetOutOfRange));

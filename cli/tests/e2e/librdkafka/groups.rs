@@ -76,7 +76,7 @@ impl Member {
     }
 
     fn partitions(&self) -> BTreeSet<i32> {
-        let assigned = self.0.assignment().expect("an answer");
+        let assigned = self.0.assignment().expect("a response");
         assigned.elements().iter().map(|element| element.partition()).collect()
     }
 
@@ -93,7 +93,7 @@ impl Member {
     fn committed(&self, topic: &str, partition: i32) -> Offset {
         let mut list = TopicPartitionList::new();
         list.add_partition(topic, partition);
-        let committed = self.0.committed_offsets(list, timeout()).expect("an answer");
+        let committed = self.0.committed_offsets(list, timeout()).expect("a response");
         committed.elements()[0].offset()
     }
 }
@@ -250,8 +250,8 @@ fn nobody_else_writes_what_groups_remember() {
     settle(&[&member], "it has all", |partitions| is_divided(partitions, 1));
     let stranger = Producer::new(broker.address(), &[]);
     let ends = stranger.send_all("__consumer_offsets", &[Record::of("junk").to(0)]);
-    let refused = KafkaError::MessageProduction(RDKafkaErrorCode::InvalidTopic);
-    assert_eq!(ends, [Err(refused)]);
+    let rejected = KafkaError::MessageProduction(RDKafkaErrorCode::InvalidTopic);
+    assert_eq!(ends, [Err(rejected)]);
 }
 
 /// Joins a group with the consumer protocol (KIP-848).
@@ -301,7 +301,7 @@ fn a_consumer_group_reads_topics_by_expression() {
     let member = join_consumer_group(broker.address(), &group, &format!("^{prefix}-.*"));
     let has = |count| {
         let started = Instant::now();
-        while member.0.assignment().expect("an answer").count() != count {
+        while member.0.assignment().expect("a response").count() != count {
             member.serve();
             assert!(started.elapsed() < LIMIT, "{:?}", member.0.assignment());
         }

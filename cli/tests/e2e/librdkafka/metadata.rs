@@ -14,11 +14,11 @@ use crate::support::{eventually, unique};
 fn the_cluster_is_one_broker_at_its_address() {
     let broker = Broker::start();
     let consumer = consumer(broker.address(), &[]);
-    let metadata = consumer.fetch_metadata(None, LIMIT).expect("an answer");
+    let metadata = consumer.fetch_metadata(None, LIMIT).expect("a response");
     assert_eq!(metadata.brokers().len(), 1);
     let only = &metadata.brokers()[0];
     assert_eq!(format!("{}:{}", only.host(), only.port()), broker.address());
-    let id = consumer.client().fetch_cluster_id(LIMIT).expect("an answer");
+    let id = consumer.client().fetch_cluster_id(LIMIT).expect("a response");
     assert_eq!(id.len(), 22, "{id}");
 }
 
@@ -28,7 +28,7 @@ fn a_topic_shows_its_partitions() {
     let topic = unique("shown");
     create_topic(broker.address(), &topic, 7, &[]);
     let consumer = consumer(broker.address(), &[]);
-    let metadata = consumer.fetch_metadata(Some(&topic), LIMIT).expect("an answer");
+    let metadata = consumer.fetch_metadata(Some(&topic), LIMIT).expect("a response");
     let id = metadata.brokers()[0].id();
     let partitions = metadata.topics()[0].partitions();
     assert_eq!(partitions.len(), 7);
@@ -51,22 +51,22 @@ fn producing_creates_the_topic() {
 }
 
 #[test]
-fn asking_without_leave_does_not_create_the_topic() {
+fn a_request_without_auto_creation_does_not_create_the_topic() {
     let broker = Broker::start();
     let topic = unique("asked-for");
-    let asker = consumer(broker.address(), &[("allow.auto.create.topics", "false")]);
-    let metadata = asker.fetch_metadata(Some(&topic), LIMIT).expect("an answer");
+    let requester = consumer(broker.address(), &[("allow.auto.create.topics", "false")]);
+    let metadata = requester.fetch_metadata(Some(&topic), LIMIT).expect("a response");
     assert!(metadata.topics()[0].error().is_some());
-    let all = asker.fetch_metadata(None, LIMIT).expect("an answer");
+    let all = requester.fetch_metadata(None, LIMIT).expect("a response");
     assert!(all.topics().iter().all(|t| t.name() != topic));
 }
 
 #[test]
-fn a_forbidden_name_is_refused() {
+fn a_forbidden_name_is_rejected() {
     let broker = Broker::start();
     let consumer = consumer(broker.address(), &[("allow.auto.create.topics", "true")]);
     for name in ["not/a/name", "..", &"x".repeat(250)] {
-        eventually("an answer", LIMIT, || {
+        eventually("a response", LIMIT, || {
             let metadata = consumer.fetch_metadata(Some(name), Duration::from_secs(5)).ok()?;
             metadata.topics()[0].error()
         });

@@ -80,7 +80,7 @@ fn watermarks_are_the_logs_ends() {
     let broker = Broker::start();
     let topic = filled(&broker, 10);
     let consumer = consumer(broker.address(), &[]);
-    let ends = consumer.fetch_watermarks(&topic, 0, LIMIT).expect("an answer");
+    let ends = consumer.fetch_watermarks(&topic, 0, LIMIT).expect("a response");
     assert_eq!(ends, (0, 10));
 }
 
@@ -92,7 +92,7 @@ fn offsets_are_found_by_time() {
     let find = |time: i64| {
         let mut times = TopicPartitionList::new();
         times.add_partition_offset(&topic, 0, Offset::Offset(time)).expect("a time");
-        let found = consumer.offsets_for_times(times, LIMIT).expect("an answer");
+        let found = consumer.offsets_for_times(times, LIMIT).expect("a response");
         found.elements()[0].offset()
     };
     assert_eq!(find(0), Offset::Offset(0));

@@ -81,7 +81,7 @@ fn a_log_append_time_is_the_brokers() {
 }
 
 #[test]
-fn a_timestamp_outside_the_topics_window_is_refused() {
+fn a_timestamp_outside_the_topics_window_is_rejected() {
     let broker = Broker::start();
     let topic = unique("window");
     create_topic(broker.address(), &topic, 1, &[("message.timestamp.before.max.ms", "60000")]);
@@ -89,8 +89,8 @@ fn a_timestamp_outside_the_topics_window_is_refused() {
     let producer = Producer::new(broker.address(), &[("linger.ms", "0")]);
     // An hour ahead is Kafka's default limit.
     for time in [now_ms() - 120_000, now_ms() + 7_200_000] {
-        let refused = Err(KafkaError::MessageProduction(RDKafkaErrorCode::InvalidTimestamp));
-        assert_eq!(producer.send_all(&topic, &[at(time)]), [refused]);
+        let rejected = Err(KafkaError::MessageProduction(RDKafkaErrorCode::InvalidTimestamp));
+        assert_eq!(producer.send_all(&topic, &[at(time)]), [rejected]);
     }
     assert_eq!(producer.send_all(&topic, &[at(now_ms())]), [Ok((0, 0))]);
 }

@@ -96,9 +96,9 @@ fn offsets_take_effect_with_their_transaction() {
     let member = consumer(broker.address(), &[("group.id", &topic)]);
     let group = member.group_metadata().expect("a group");
     let told = || {
-        let mut asked = TopicPartitionList::new();
-        asked.add_partition(&topic, 0);
-        member.committed_offsets(asked, timeout()).expect("an answer").elements()[0].offset()
+        let mut requested = TopicPartitionList::new();
+        requested.add_partition(&topic, 0);
+        member.committed_offsets(requested, timeout()).expect("a response").elements()[0].offset()
     };
     for (offset, commit, expected) in [
         (7, false, Offset::Invalid),
@@ -174,5 +174,5 @@ pub(crate) fn open_and_decided_transactions_outlive_a_killed_broker() {
         assert_drained(&reader);
     }
     let watermarks = consumer(broker.address(), &[]).fetch_watermarks("t", 0, LIMIT);
-    assert!(watermarks.expect("an answer").1 >= 12, "records and markers");
+    assert!(watermarks.expect("a response").1 >= 12, "records and markers");
 }

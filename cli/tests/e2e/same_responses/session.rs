@@ -43,7 +43,7 @@ impl Session {
             Client::new("same").request_in(version, request).expect("it fits the version");
         self.stream.write_all(&frame).ok()?;
         match raw::read_frame(&mut self.stream, LIMIT) {
-            Met::Answered(response) => Some((response, sent)),
+            Met::Responded(response) => Some((response, sent)),
             Met::Closed | Met::Silent => None,
         }
     }

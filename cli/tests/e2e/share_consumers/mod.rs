@@ -83,7 +83,7 @@ fn configure(broker: &Broker, group: &str, configs: &[(&str, &str)]) {
         request = request.string(key).raw(&[0]).string(value);
     }
     let request = request.raw(&[0]).request(44, 0, false);
-    let Met::Answered(response) = raw::meet(broker.socket_address(), &request, raw::LIMIT) else {
+    let Met::Responded(response) = raw::meet(broker.socket_address(), &request, raw::LIMIT) else {
         panic!("no response")
     };
     assert_eq!(response[12..14], [0, 0], "{}", String::from_utf8_lossy(&response));

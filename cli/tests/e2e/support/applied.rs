@@ -27,7 +27,7 @@ fn metadata_offset(address: &str) -> Option<i64> {
     let (frame, sent) = Client::new("test").request_in(0, &request).expect("a valid request");
     let mut stream = TcpStream::connect(address).ok()?;
     stream.write_all(&frame).ok()?;
-    let Met::Answered(frame) = raw::read_frame(&mut stream, raw::LIMIT) else { return None };
+    let Met::Responded(frame) = raw::read_frame(&mut stream, raw::LIMIT) else { return None };
     let facts: DescribeFactsResponse = sent.read(&frame).expect("a valid response");
     Some(facts.node.metadata_offset)
 }

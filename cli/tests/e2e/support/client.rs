@@ -250,7 +250,7 @@ pub(crate) fn create_topic(address: &str, name: &str, partitions: i32, configs: 
         topic = topic.set(key, value);
     }
     let results = block_on(admin(address).create_topics(&[topic], &options()));
-    assert_eq!(results.expect("an answer"), [Ok(name.to_owned())]);
+    assert_eq!(results.expect("a response"), [Ok(name.to_owned())]);
 }
 
 /// Creates a topic on a cluster of several brokers.

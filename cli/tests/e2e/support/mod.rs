@@ -32,12 +32,16 @@ pub(crate) fn unique(stem: &str) -> String {
     format!("{stem}-{}-{}", std_process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Polls until `ask` returns a value, and panics after `limit`.
-pub(crate) fn eventually<T>(what: &str, limit: Duration, mut ask: impl FnMut() -> Option<T>) -> T {
+/// Polls until `send_request` returns a value, and panics after `limit`.
+pub(crate) fn eventually<T>(
+    what: &str,
+    limit: Duration,
+    mut send_request: impl FnMut() -> Option<T>,
+) -> T {
     let deadline = Instant::now() + limit;
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = send_request() {
+            return response;
         }
         assert!(Instant::now() < deadline, "not within {limit:?}: {what}");
         thread::sleep(Duration::from_millis(20));

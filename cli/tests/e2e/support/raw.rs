@@ -71,7 +71,7 @@ impl Bytes {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Met {
     /// The broker sent this response frame, shown without its length prefix.
-    Answered(Vec<u8>),
+    Responded(Vec<u8>),
     Closed,
     /// The broker neither responded nor closed within the limit: it waits for more bytes.
     Silent,
@@ -85,7 +85,7 @@ pub(crate) fn connect(address: SocketAddr) -> TcpStream {
 
 /// Opens a connection that fetches more records than the socket buffers hold and never reads them.
 /// A graceful shutdown has to wait for these responses.
-pub(crate) fn answers_unread(broker: &Broker, topic: &str) -> TcpStream {
+pub(crate) fn responses_unread(broker: &Broker, topic: &str) -> TcpStream {
     create_topic(broker.address(), topic, 1, &[]);
     let records: Vec<Record> = (0..8).map(|n| Record::of(vec![n; 900_000]).to(0)).collect();
     produce(broker.address(), &[], topic, &records);
@@ -93,7 +93,7 @@ pub(crate) fn answers_unread(broker: &Broker, topic: &str) -> TcpStream {
     let fetch = fetch.i32(1).i32(0).i64(0).i32(16 << 20).request(1, 4, false);
     let mut stream = connect(broker.socket_address());
     stream.write_all(&fetch.repeat(8)).expect("small requests");
-    stream.peek(&mut [0]).expect("the first answer has begun");
+    stream.peek(&mut [0]).expect("the first response has begun");
     stream
 }
 
@@ -111,12 +111,12 @@ pub(crate) fn read_frame(stream: &mut TcpStream, limit: Duration) -> Met {
     let mut length = [0; 4];
     let read = stream.read_exact(&mut length).and_then(|()| {
         let length = usize::try_from(i32::from_be_bytes(length)).expect("a positive length");
-        assert!(length < 16 << 20, "an answer of {length} bytes");
+        assert!(length < 16 << 20, "a response of {length} bytes");
         let mut body = vec![0; length];
         stream.read_exact(&mut body).map(|()| body)
     });
     match read {
-        Ok(body) => Met::Answered(body),
+        Ok(body) => Met::Responded(body),
         Err(error) if is_timeout(&error) => Met::Silent,
         Err(_) => Met::Closed,
     }
@@ -124,8 +124,8 @@ pub(crate) fn read_frame(stream: &mut TcpStream, limit: Duration) -> Met {
 
 /// Every API the broker advertises: key, lowest and highest version.
 pub(crate) fn advertised(address: SocketAddr) -> Vec<(i16, i16, i16)> {
-    let Met::Answered(body) = meet(address, &Bytes::new().request(18, 0, false), LIMIT) else {
-        panic!("ApiVersions 0 has an answer");
+    let Met::Responded(body) = meet(address, &Bytes::new().request(18, 0, false), LIMIT) else {
+        panic!("ApiVersions 0 has a response");
     };
     // Correlation id, error code, count, then rows of three numbers.
     let number = |at: usize| i16::from_be_bytes([body[at], body[at + 1]]);

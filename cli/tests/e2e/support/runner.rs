@@ -19,7 +19,7 @@ static IDLE: Mutex<Vec<Runner>> = Mutex::new(Vec::new());
 struct Runner {
     _child: Child,
     requests: ChildStdin,
-    answers: ChildStdout,
+    responses: ChildStdout,
 }
 
 /// Runs a program to completion; `words` are its class and arguments. `start` starts another JVM if
@@ -36,14 +36,14 @@ pub(super) fn run(
     let idle = IDLE.lock().expect("nobody panics with it").pop();
     let mut runner = idle.unwrap_or_else(|| Runner::start(start()));
     let request = request(words, input);
-    let (done, answer) = mpsc::channel();
+    let (done, response) = mpsc::channel();
     thread::spawn(move || {
-        let finished = runner.ask(&request);
+        let finished = runner.call(&request);
         // The receiver is gone if the time limit has passed.
         let _ = done.send(finished.map(|finished| (finished, runner)));
     });
-    let answer = answer.recv_timeout(limit);
-    let (finished, runner) = answer
+    let response = response.recv_timeout(limit);
+    let (finished, runner) = response
         .unwrap_or_else(|_| panic!("{words:?}: over {limit:?}"))
         .unwrap_or_else(|error| panic!("{words:?} ended its JVM: {error}"));
     IDLE.lock().expect("nobody panics with it").push(runner);
@@ -55,11 +55,11 @@ impl Runner {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("java");
         let requests = child.stdin.take().expect("piped");
-        let answers = child.stdout.take().expect("piped");
-        Self { _child: child, requests, answers }
+        let responses = child.stdout.take().expect("piped");
+        Self { _child: child, requests, responses }
     }
 
-    fn ask(&mut self, request: &[u8]) -> io::Result<Finished> {
+    fn call(&mut self, request: &[u8]) -> io::Result<Finished> {
         self.requests.write_all(request)?;
         let code = self.number()?;
         let (out, err) = (self.text()?, self.text()?);
@@ -70,13 +70,13 @@ impl Runner {
 
     fn number(&mut self) -> io::Result<u32> {
         let mut bytes = [0; 4];
-        self.answers.read_exact(&mut bytes)?;
+        self.responses.read_exact(&mut bytes)?;
         Ok(u32::from_be_bytes(bytes))
     }
 
     fn text(&mut self) -> io::Result<String> {
         let mut bytes = vec![0; self.number()? as usize];
-        self.answers.read_exact(&mut bytes)?;
+        self.responses.read_exact(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }

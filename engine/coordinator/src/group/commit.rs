@@ -7,7 +7,7 @@ use wire::primitives::Uuid;
 
 use super::classic::Caller;
 use super::offsets::{Change, CommittedOffset, Offsets, entries};
-use super::out::{AfterAppend, Answer, fitting};
+use super::out::{AfterAppend, Response, fitting};
 use super::{GroupError, NAME_LEN_MAX, Now, Shard, Ticket, TxnCommit};
 use crate::host::InTxn;
 
@@ -54,7 +54,7 @@ impl Shard {
     /// Handles OffsetCommit. The response is sent after the write and has one result per offset.
     pub fn commit(&mut self, now: Now, ticket: Ticket, request: &CommitRequest) {
         if let Err(error) = self.try_commit(now, ticket, request, None) {
-            self.out.answer(ticket, Answer::Parts(Err(error)));
+            self.out.respond(ticket, Response::Parts(Err(error)));
         }
     }
 
@@ -104,12 +104,12 @@ impl Shard {
         let parts: Vec<_> = parts.collect();
         let kept = request.offsets.iter().zip(&parts).filter(|(_, part)| part.is_ok());
         let changes: Vec<_> = kept.map(|(offset, _)| change(now, offset)).collect();
-        let answer = Answer::Parts(Ok(parts));
+        let response = Response::Parts(Ok(parts));
         if changes.is_empty() {
-            self.out.answer(ticket, answer);
+            self.out.respond(ticket, response);
             return Ok(());
         }
-        self.change_offsets(&request.group, changes, Some((ticket, answer)), txn)
+        self.change_offsets(&request.group, changes, Some((ticket, response)), txn)
     }
 
     /// Checks that the memory limit has room for an offset, in addition to the `taken` bytes of the request's
@@ -140,7 +140,7 @@ impl Shard {
         &mut self,
         group: &str,
         mut changes: Vec<Change>,
-        answer: Option<(Ticket, Answer)>,
+        response: Option<(Ticket, Response)>,
         txn: Option<TxnCommit>,
     ) -> Result<(), GroupError> {
         let entries = fitting(entries(group, &changes), self.settings.append_bytes_max)?;
@@ -148,15 +148,17 @@ impl Shard {
         for change in &mut changes {
             change.topic = offsets.begin(change);
         }
-        match (txn, answer) {
-            (Some(TxnCommit { producer, check }), Some(answer)) => {
+        match (txn, response) {
+            (Some(TxnCommit { producer, check }), Some(response)) => {
                 let (group, producer_id) = (group.into(), producer.id);
-                let then = AfterAppend::TxnOffsets { group, changes, producer_id, answer };
+                let then = AfterAppend::TxnOffsets { group, changes, producer_id, response };
                 self.out.append_in_txn(entries, InTxn::Records { producer, check }, then);
             }
-            (_, answer) => {
-                self.out
-                    .append(entries, AfterAppend::Offsets { group: group.into(), changes, answer });
+            (_, response) => {
+                self.out.append(
+                    entries,
+                    AfterAppend::Offsets { group: group.into(), changes, response },
+                );
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::consumer::Key;
 use super::offsets::{self, Change};
-use super::out::{AfterAppend, Answer, entries};
+use super::out::{AfterAppend, Response, entries};
 use super::share::Share;
 use super::{GroupError, Now, Shard, Ticket};
 use crate::host::Entry;
@@ -22,7 +22,7 @@ impl Shard {
             Some(_) => self.check_not_deleting(group),
         };
         match outcome {
-            Err(error) => self.out.answer(ticket, Answer::Parts(Err(error))),
+            Err(error) => self.out.respond(ticket, Response::Parts(Err(error))),
             Ok(()) => self.append_group_tombstones(group, Some(ticket)),
         }
     }
@@ -41,9 +41,9 @@ impl Shard {
         let gone = places.map(|(topic, partition)| forgotten(topic, partition)).collect();
         let (mut records, changes) = self.tombstones(group, gone);
         records.extend(entries(&own, usize::MAX).expect("a group's name was checked"));
-        let answer = ticket.map(|ticket| (ticket, Answer::Parts(Ok(Vec::new()))));
+        let response = ticket.map(|ticket| (ticket, Response::Parts(Ok(Vec::new()))));
         self.out
-            .append(records, AfterAppend::GroupDeleted { group: group.into(), changes, answer });
+            .append(records, AfterAppend::GroupDeleted { group: group.into(), changes, response });
     }
 
     /// Called when the write of a group's tombstones has completed. The group stays if the write
@@ -77,7 +77,7 @@ impl Shard {
     pub(super) fn forget_offsets(&mut self, group: &str, gone: Vec<Change>) {
         let (records, changes) = self.tombstones(group, gone);
         if !records.is_empty() {
-            let then = AfterAppend::Offsets { group: group.into(), changes, answer: None };
+            let then = AfterAppend::Offsets { group: group.into(), changes, response: None };
             self.out.append(records, then);
         }
     }
@@ -92,7 +92,7 @@ impl Shard {
             if bytes > self.settings.append_bytes_max / 2 && !records.is_empty() {
                 bytes = 0;
                 let changes = std::mem::take(&mut changes);
-                let then = AfterAppend::Offsets { group: group.into(), changes, answer: None };
+                let then = AfterAppend::Offsets { group: group.into(), changes, response: None };
                 self.out.append(std::mem::take(&mut records), then);
             }
             if let Some(found) = self.groups.get_mut(group) {
@@ -108,7 +108,7 @@ impl Shard {
     /// result per partition.
     pub fn delete_offsets(&mut self, ticket: Ticket, group: &str, places: &[(String, i32)]) {
         if let Err(error) = self.try_delete_offsets(ticket, group, places) {
-            self.out.answer(ticket, Answer::Parts(Err(error)));
+            self.out.respond(ticket, Response::Parts(Err(error)));
         }
     }
 
@@ -146,12 +146,12 @@ impl Shard {
             })
             .collect();
         drop(in_use);
-        let answer = Answer::Parts(Ok(parts));
+        let response = Response::Parts(Ok(parts));
         if changes.is_empty() {
-            self.out.answer(ticket, answer);
+            self.out.respond(ticket, response);
             return Ok(());
         }
-        self.change_offsets(group, changes, Some((ticket, answer)), None)
+        self.change_offsets(group, changes, Some((ticket, response)), None)
     }
 
     /// Deletes the offsets of a deleted topic, including pending ones. Offsets that are known to

@@ -11,12 +11,12 @@ pub enum GroupError {
     InvalidGroupId,
     /// The requested session timeout is outside the range that the broker allows.
     #[error(
-        "the session timeout of {asked_ms} ms is out of range: group.min.session.timeout.ms and \
+        "the session timeout of {requested_ms} ms is out of range: group.min.session.timeout.ms and \
          group.max.session.timeout.ms allow {min_ms} to {max_ms}"
     )]
     InvalidSessionTimeout {
         /// The requested timeout.
-        asked_ms: i32,
+        requested_ms: i32,
         /// `group.min.session.timeout.ms`.
         min_ms: i32,
         /// `group.max.session.timeout.ms`.
@@ -87,10 +87,10 @@ pub enum GroupError {
     #[error("another member has the instance id")]
     FencedInstance,
     /// The group is in another generation.
-    #[error("generation {asked} is not the group's current generation")]
+    #[error("generation {requested} is not the group's current generation")]
     IllegalGeneration {
         /// The generation in the request.
-        asked: i32,
+        requested: i32,
     },
     /// The request is inconsistent or lacks a required field.
     #[error("{0}")]

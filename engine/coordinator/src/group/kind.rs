@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use wire::record::group::GroupRecord;
 
-use super::out::{AfterAppend, Answer, entries};
+use super::out::{AfterAppend, Response, entries};
 use super::{AppendId, CommitRequest, Group, GroupCx, GroupError, MemberActivity};
 use super::{JoinRequest, Now, Shard, Ticket, TopicSource};
 
@@ -103,7 +103,7 @@ impl Shard {
         self.group_deleted(now, &join.group, Vec::new(), outcome);
         match outcome {
             Ok(()) => self.join(now, ticket, join),
-            Err(error) => self.out.answer(ticket, Answer::Joined(Err((error, join.member)))),
+            Err(error) => self.out.respond(ticket, Response::Joined(Err((error, join.member)))),
         }
     }
 

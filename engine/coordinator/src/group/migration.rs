@@ -18,7 +18,7 @@ use wire::subscription::ByTopic;
 
 use super::classic::{Classic, Protocols};
 use super::consumer::{Consumer, Key};
-use super::out::{AfterAppend, Answer, entries};
+use super::out::{AfterAppend, Response, entries};
 use super::{Group, GroupCx, GroupError, Ticket};
 
 /// Which groups with members may change their protocol: `group.consumer.migration.policy`.
@@ -119,39 +119,39 @@ impl Group {
 
     /// Ends a call that may have changed a consumer group, and downgrades the group if only classic
     /// members are left. The response waits for the records.
-    pub(super) fn finish(&mut self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
+    pub(super) fn finish(&mut self, cx: &mut GroupCx<'_>, response: Option<(Ticket, Response)>) {
         let Some(consumer) = &mut self.consumer else { return };
         let lost = consumer.take_lost();
         let alone = consumer.has_only_classic_members()
             && cx.settings.consumer.migration.downgrades()
             && consumer.len() <= cx.settings.members_max;
         if alone && let Some(classic) = consumer.downgraded(cx) {
-            return self.downgrade(cx, classic, answer);
+            return self.downgrade(cx, classic, response);
         }
         if let Some(cause) = lost {
             consumer.bump(cx, cause);
         }
-        consumer.flush(cx, answer);
+        consumer.flush(cx, response);
     }
 
     fn downgrade(
         &mut self,
         cx: &mut GroupCx<'_>,
         (mut classic, batch): (Classic, Batch),
-        answer: Option<(Ticket, Answer)>,
+        response: Option<(Ticket, Response)>,
     ) {
         let settled = self.consumer.take().is_some_and(|consumer| consumer.is_settled());
-        let (joiner, answer) = match answer {
+        let (joiner, response) = match response {
             // The group is not stable, so all members, including this one, join a new generation.
-            Some((ticket, Answer::Joined(Ok(joined)))) if !settled => {
+            Some((ticket, Response::Joined(Ok(joined)))) if !settled => {
                 (Some((ticket, joined.member)), None)
             }
-            answer => (None, answer),
+            response => (None, response),
         };
-        let joins = matches!(answer, Some((_, Answer::Joined(Ok(_)))));
-        let (group, answers) = (Rc::clone(cx.name), answer.into_iter().collect());
+        let joins = matches!(response, Some((_, Response::Joined(Ok(_)))));
+        let (group, responses) = (Rc::clone(cx.name), response.into_iter().collect());
         let (keys, records) = batch;
-        cx.out.append(records, AfterAppend::Consumer { group, keys, answers });
+        cx.out.append(records, AfterAppend::Consumer { group, keys, responses });
         // A static member that only replaces its old member id causes no rebalance.
         classic.take_over(cx, !joins, joiner);
         self.classic = Some(classic);
@@ -168,7 +168,7 @@ impl Group {
         let records: Vec<_> = keys.iter().map(|key| key.tombstone(cx.name)).collect();
         let records = entries(&records, usize::MAX).expect("names were checked when they came");
         let group = Rc::clone(cx.name);
-        cx.out.append(records, AfterAppend::Consumer { group, keys, answers: Vec::new() });
+        cx.out.append(records, AfterAppend::Consumer { group, keys, responses: Vec::new() });
     }
 
     /// Called when an append of consumer group records has completed. Failed records are written

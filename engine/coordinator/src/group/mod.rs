@@ -55,7 +55,7 @@ pub use self::describe::{
 pub use self::error::{GroupError, ShareStateFailure};
 pub use self::migration::MigrationPolicy;
 pub use self::offsets::CommittedOffset;
-pub use self::out::{Answer, Ask, Resolve};
+pub use self::out::{HostRequest, Resolve, Response};
 pub use self::pattern::{Pattern, PatternError};
 pub use self::share::{
     ChangeShareState, ShareDescription, ShareHeartbeat, ShareMemberDescription, ShareSettings,
@@ -276,10 +276,10 @@ impl Shard {
 }
 
 impl Coordinator for Shard {
-    type Answer = Answer;
-    type Ask = Ask;
+    type Response = Response;
+    type HostRequest = HostRequest;
 
-    fn poll_effect(&mut self) -> Option<Effect<Answer, Ask>> {
+    fn poll_effect(&mut self) -> Option<Effect<Response, HostRequest>> {
         self.out.poll()
     }
 
@@ -338,41 +338,41 @@ impl Coordinator for Shard {
         });
         let Some(then) = self.out.take_then(id) else { return };
         match then {
-            out::AfterAppend::Answers(answers) => {
-                for (ticket, answer) in answers {
-                    self.out.answer(ticket, answer.after(outcome));
+            out::AfterAppend::Responses(responses) => {
+                for (ticket, response) in responses {
+                    self.out.respond(ticket, response.after(outcome));
                 }
             }
-            out::AfterAppend::Offsets { group, changes, answer } => {
+            out::AfterAppend::Offsets { group, changes, response } => {
                 self.settle_offsets(&group, changes, outcome.is_ok());
-                if let Some((ticket, answer)) = answer {
-                    self.out.answer(ticket, answer.after(outcome));
+                if let Some((ticket, response)) = response {
+                    self.out.respond(ticket, response.after(outcome));
                 }
             }
             out::AfterAppend::TxnOffsets {
                 group,
                 changes,
                 producer_id,
-                answer: (ticket, answer),
+                response: (ticket, response),
             } => {
                 self.settle_txn_offsets(&group, changes, producer_id, outcome.is_ok());
-                self.out.answer(ticket, answer.after(outcome));
+                self.out.respond(ticket, response.after(outcome));
             }
             out::AfterAppend::TxnEnd { end, ticket } => {
                 if outcome.is_ok() {
                     self.txn_ended(end.producer.id, end.commit);
                 }
-                self.out.answer(ticket, Answer::Parts(outcome.map(|()| Vec::new())));
+                self.out.respond(ticket, Response::Parts(outcome.map(|()| Vec::new())));
             }
-            out::AfterAppend::Consumer { group, keys, answers } => {
-                for (ticket, answer) in answers {
-                    self.out.answer(ticket, answer.after(outcome));
+            out::AfterAppend::Consumer { group, keys, responses } => {
+                for (ticket, response) in responses {
+                    self.out.respond(ticket, response.after(outcome));
                 }
                 self.with_group(now, &group, |group, cx| group.written(cx, keys, outcome));
             }
-            out::AfterAppend::Kind { group, answers } => {
-                for (ticket, answer) in answers {
-                    self.out.answer(ticket, answer.after(outcome));
+            out::AfterAppend::Kind { group, responses } => {
+                for (ticket, response) in responses {
+                    self.out.respond(ticket, response.after(outcome));
                 }
                 self.with_group(now, &group, |group, cx| {
                     group.kind.iter_mut().for_each(|kind| kind.written(cx, id, outcome));
@@ -381,10 +381,10 @@ impl Coordinator for Shard {
             out::AfterAppend::KindEnded { ticket, join } => {
                 self.kind_ended(now, ticket, *join, outcome)
             }
-            out::AfterAppend::GroupDeleted { group, changes, answer } => {
+            out::AfterAppend::GroupDeleted { group, changes, response } => {
                 self.group_deleted(now, &group, changes, outcome);
-                if let Some((ticket, answer)) = answer {
-                    self.out.answer(ticket, answer.after(outcome));
+                if let Some((ticket, response)) = response {
+                    self.out.respond(ticket, response.after(outcome));
                 }
             }
             out::AfterAppend::Classic { group, then } => {

@@ -17,7 +17,7 @@ use crate::host::{AppendId, Effect, Entry, InTxn, Outbox, Ticket, TxnEnd};
 
 /// A request of a shard to its host.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Ask {
+pub enum HostRequest {
     Resolve(Resolve),
     ShareState(ChangeShareState),
 }
@@ -37,7 +37,7 @@ pub struct Resolve {
 
 /// The response to a group request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Response {
     /// JoinGroup: the member's generation, or an error and the member id to use.
     Joined(Result<Joined, (GroupError, String)>),
     /// SyncGroup: the member's assignment.
@@ -50,7 +50,7 @@ pub enum Answer {
     Parts(Result<Vec<Result<(), GroupError>>, GroupError>),
 }
 
-impl Answer {
+impl Response {
     /// Returns this response if the write that it waited for succeeded, otherwise an error
     /// response.
     pub(super) fn after(self, written: Result<(), GroupError>) -> Self {
@@ -77,21 +77,26 @@ impl Answer {
 #[derive(Debug)]
 pub(super) enum AfterAppend {
     /// Send these responses.
-    Answers(Vec<(Ticket, Answer)>),
+    Responses(Vec<(Ticket, Response)>),
     /// Apply changes to a group's offsets.
-    Offsets { group: Rc<str>, changes: Vec<Change>, answer: Option<(Ticket, Answer)> },
+    Offsets { group: Rc<str>, changes: Vec<Change>, response: Option<(Ticket, Response)> },
     /// Keep these offsets pending until their transaction ends.
-    TxnOffsets { group: Rc<str>, changes: Vec<Change>, producer_id: i64, answer: (Ticket, Answer) },
+    TxnOffsets {
+        group: Rc<str>,
+        changes: Vec<Change>,
+        producer_id: i64,
+        response: (Ticket, Response),
+    },
     /// Apply a transaction marker.
     TxnEnd { end: TxnEnd, ticket: Ticket },
     /// Remove a deleted group and its offsets.
-    GroupDeleted { group: Rc<str>, changes: Vec<Change>, answer: Option<(Ticket, Answer)> },
+    GroupDeleted { group: Rc<str>, changes: Vec<Change>, response: Option<(Ticket, Response)> },
     /// Continue a classic group's SyncGroup or JoinGroup.
     Classic { group: Rc<str>, then: classic::AfterStore },
     /// Report the outcome of these records to a consumer group, and send the responses.
-    Consumer { group: Rc<str>, keys: Vec<consumer::Key>, answers: Vec<(Ticket, Answer)> },
+    Consumer { group: Rc<str>, keys: Vec<consumer::Key>, responses: Vec<(Ticket, Response)> },
     /// Report the outcome to the [`Kind`](super::kind::Kind) of a group, and send the responses.
-    Kind { group: Rc<str>, answers: Vec<(Ticket, Answer)> },
+    Kind { group: Rc<str>, responses: Vec<(Ticket, Response)> },
     /// Repeat the join of a classic member, for which an empty group of another type was deleted.
     KindEnded { ticket: Ticket, join: Box<JoinRequest> },
 }
@@ -100,24 +105,24 @@ impl AfterAppend {
     /// Fails the waiting requests, because the outcome of the append will never be known.
     pub(super) fn abandon(self, out: &mut Out, error: GroupError) {
         match self {
-            Self::Answers(answers)
-            | Self::Consumer { answers, .. }
-            | Self::Kind { answers, .. } => {
-                for (ticket, answer) in answers {
-                    out.answer(ticket, answer.failed(error));
+            Self::Responses(responses)
+            | Self::Consumer { responses, .. }
+            | Self::Kind { responses, .. } => {
+                for (ticket, response) in responses {
+                    out.respond(ticket, response.failed(error));
                 }
             }
-            Self::Offsets { answer, .. } | Self::GroupDeleted { answer, .. } => {
-                if let Some((ticket, answer)) = answer {
-                    out.answer(ticket, answer.failed(error));
+            Self::Offsets { response, .. } | Self::GroupDeleted { response, .. } => {
+                if let Some((ticket, response)) = response {
+                    out.respond(ticket, response.failed(error));
                 }
             }
-            Self::TxnOffsets { answer: (ticket, answer), .. } => {
-                out.answer(ticket, answer.failed(error));
+            Self::TxnOffsets { response: (ticket, response), .. } => {
+                out.respond(ticket, response.failed(error));
             }
-            Self::TxnEnd { ticket, .. } => out.answer(ticket, Answer::Parts(Err(error))),
+            Self::TxnEnd { ticket, .. } => out.respond(ticket, Response::Parts(Err(error))),
             Self::KindEnded { ticket, join } => {
-                out.answer(ticket, Answer::Joined(Err((error, join.member))))
+                out.respond(ticket, Response::Joined(Err((error, join.member))))
             }
             Self::Classic { then, .. } => then.abandon(out, error),
         }
@@ -127,7 +132,7 @@ impl AfterAppend {
 /// The effects that the host has not polled yet, and the actions that wait for appends.
 #[derive(Debug, Default)]
 pub(super) struct Out {
-    outbox: Outbox<Answer, Ask, AfterAppend>,
+    outbox: Outbox<Response, HostRequest, AfterAppend>,
     /// The number of rebalances started so far.
     pub(super) rebalances: u64,
     /// The newest rebalances that the host has not taken yet.
@@ -146,16 +151,16 @@ impl Out {
         self.begun.push_back(rebalance);
     }
 
-    pub(super) fn poll(&mut self) -> Option<Effect<Answer, Ask>> {
+    pub(super) fn poll(&mut self) -> Option<Effect<Response, HostRequest>> {
         self.outbox.poll()
     }
 
-    pub(super) fn answer(&mut self, ticket: Ticket, answer: Answer) {
-        self.outbox.answer(ticket, answer);
+    pub(super) fn respond(&mut self, ticket: Ticket, response: Response) {
+        self.outbox.respond(ticket, response);
     }
 
-    pub(super) fn ask(&mut self, request: Ask) {
-        self.outbox.ask(request);
+    pub(super) fn request(&mut self, request: HostRequest) {
+        self.outbox.request(request);
     }
 
     pub(super) fn append(&mut self, records: Vec<Entry>, then: AfterAppend) -> AppendId {

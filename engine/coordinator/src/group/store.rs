@@ -11,7 +11,7 @@ use cold::BTreeSet;
 use wire::record::group::GroupRecord;
 
 use super::migration::WRITE_AGAIN_AFTER;
-use super::out::{AfterAppend, Answer, entries};
+use super::out::{AfterAppend, Response, entries};
 use super::{AppendId, GroupCx, GroupError, Ticket};
 use crate::host::Entry;
 
@@ -71,7 +71,7 @@ impl<K: Ord> Store<K> {
         &mut self,
         cx: &mut GroupCx<'_>,
         records: Vec<(K, GroupRecord)>,
-        answer: Option<(Ticket, Answer)>,
+        response: Option<(Ticket, Response)>,
     ) {
         let (tombstones, values): (Vec<_>, Vec<_>) =
             records.into_iter().partition(|(_, record)| record.version().is_none());
@@ -88,16 +88,16 @@ impl<K: Ord> Store<K> {
         if !batch.is_empty() {
             self.append_batch(cx, batch);
         }
-        let Some((ticket, answer)) = answer else { return };
+        let Some((ticket, response)) = response else { return };
         match self.last_append().and_then(|id| cx.out.then(id)) {
-            Some(AfterAppend::Kind { answers, .. }) => answers.push((ticket, answer)),
-            _ => cx.out.answer(ticket, answer),
+            Some(AfterAppend::Kind { responses, .. }) => responses.push((ticket, response)),
+            _ => cx.out.respond(ticket, response),
         }
     }
 
     fn append_batch(&mut self, cx: &mut GroupCx<'_>, batch: Vec<(K, Entry)>) {
         let (keys, records) = batch.into_iter().unzip();
-        let then = AfterAppend::Kind { group: Rc::clone(cx.name), answers: Vec::new() };
+        let then = AfterAppend::Kind { group: Rc::clone(cx.name), responses: Vec::new() };
         self.in_flight.push_back((cx.out.append(records, then), keys));
     }
 

@@ -10,7 +10,7 @@ use cold::{BTreeMap, BTreeSet};
 use wire::record::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 
 use super::offsets::Change;
-use super::out::{AfterAppend, Answer};
+use super::out::{AfterAppend, Response};
 use super::{CommitRequest, Now, Shard, Ticket};
 use crate::host::{InTxn, Producer, TxnEnd};
 
@@ -48,7 +48,7 @@ impl Shard {
         txn: TxnCommit,
     ) {
         if let Err(error) = self.try_commit(now, ticket, request, Some(txn)) {
-            self.out.answer(ticket, Answer::Parts(Err(error)));
+            self.out.respond(ticket, Response::Parts(Err(error)));
         }
     }
 

@@ -177,7 +177,7 @@ impl Shard {
         let last = self.out.last_append().and_then(|id| self.out.waiting(id));
         match (last, outcome) {
             (Some(last), Ok(stored)) => last.responses.push((ticket, stored)),
-            (_, outcome) => self.out.answer(ticket, outcome),
+            (_, outcome) => self.out.respond(ticket, outcome),
         }
     }
 
@@ -185,14 +185,14 @@ impl Shard {
     fn roll_back(&mut self, changes: Vec<Pending>, error: StateError) {
         for Pending { key, before, responses } in changes.into_iter().rev() {
             self.set(key, before);
-            responses.into_iter().for_each(|(ticket, _)| self.out.answer(ticket, Err(error)));
+            responses.into_iter().for_each(|(ticket, _)| self.out.respond(ticket, Err(error)));
         }
     }
 }
 
 impl Coordinator for Shard {
-    type Answer = Outcome;
-    type Ask = Prune;
+    type Response = Outcome;
+    type HostRequest = Prune;
 
     fn poll_effect(&mut self) -> Option<Effect<Outcome, Prune>> {
         self.out.poll()
@@ -213,7 +213,7 @@ impl Coordinator for Shard {
         match outcome {
             Ok(()) => {
                 for (ticket, stored) in pending.responses {
-                    self.out.answer(ticket, Ok(stored));
+                    self.out.respond(ticket, Ok(stored));
                 }
             }
             // The host writes none of the later appends either.

@@ -28,7 +28,7 @@ impl Shard {
     /// Requests pruning, unless it is under way.
     pub fn start_pruning(&mut self) {
         if self.is_loaded && !std::mem::replace(&mut self.pruning.is_running, true) {
-            self.out.ask(Prune);
+            self.out.request(Prune);
         }
     }
 

@@ -47,11 +47,11 @@ impl Rig {
         let result = call(&mut self.shard, ticket);
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
-                Effect::Answer(to, outcome) => {
+                Effect::Response(to, outcome) => {
                     assert!(self.responses.insert(to, outcome).is_none())
                 }
                 Effect::Append(append) => self.appends.push_back(append),
-                Effect::Ask(Prune) => self.prunes += 1,
+                Effect::HostRequest(Prune) => self.prunes += 1,
             }
         }
         (ticket, result)

@@ -67,8 +67,8 @@ impl Shard {
                 if request.protocol == Protocol::V2 && metadata.is_exhausted() {
                     next.next_id = Some(self.new_producer_id()?);
                 }
-                let answer = Ok(response_for(next.producer_after()));
-                self.change(now, &id, next, Some((tickets.to_vec(), answer)))?;
+                let response = Ok(response_for(next.producer_after()));
+                self.change(now, &id, next, Some((tickets.to_vec(), response)))?;
             }
         }
         Ok(())

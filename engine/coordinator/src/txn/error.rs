@@ -9,11 +9,11 @@ pub enum TxnError {
     InvalidRequest(&'static str),
     /// INVALID_TRANSACTION_TIMEOUT (50): the transaction timeout is outside the range that the broker allows.
     #[error(
-        "the transaction timeout of {asked_ms} ms is out of range: transaction.max.timeout.ms allows 1 to {max_ms}"
+        "the transaction timeout of {requested_ms} ms is out of range: transaction.max.timeout.ms allows 1 to {max_ms}"
     )]
     InvalidTimeout {
         /// The requested timeout.
-        asked_ms: i32,
+        requested_ms: i32,
         /// `transaction.max.timeout.ms`.
         max_ms: i32,
     },

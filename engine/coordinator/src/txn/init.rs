@@ -95,7 +95,7 @@ impl Shard {
         let max_ms = self.settings.timeout_ms_max;
         match request.timeout_ms {
             1.. if request.timeout_ms <= max_ms => Ok(current),
-            asked_ms => Err(TxnError::InvalidTimeout { asked_ms, max_ms }),
+            requested_ms => Err(TxnError::InvalidTimeout { requested_ms, max_ms }),
         }
     }
 }

@@ -31,7 +31,7 @@ pub struct MarkersId(u64);
 /// A WriteTxnMarkers request: markers that a broker must write into partitions that it leads.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteMarkers {
-    /// The id to pass to [`Shard::markers_answered`].
+    /// The id to pass to [`Shard::on_markers_response`].
     pub id: MarkersId,
     /// The destination broker, which may be this one.
     pub broker: i32,
@@ -190,22 +190,22 @@ impl Shard {
 
     fn send_next(&mut self, broker: i32) {
         while let Some(request) = self.sender.next_request(broker) {
-            self.out.ask(request);
+            self.out.request(request);
         }
     }
 
     /// Handles a WriteTxnMarkers response: for each marker the outcome in each of its partitions,
-    /// both in request order. `answer` is `None` if the request could not be sent or timed out. The
+    /// both in request order. `response` is `None` if the request could not be sent or timed out. The
     /// host must call this for every request.
-    pub fn markers_answered(
+    pub fn on_markers_response(
         &mut self,
         now: Now,
         id: MarkersId,
-        answer: Option<&[Vec<MarkerOutcome>]>,
+        response: Option<&[Vec<MarkerOutcome>]>,
     ) {
         let Some((broker, jobs)) = self.sender.take(id) else { return };
         for (at, job) in jobs.into_iter().enumerate() {
-            let outcomes = answer.and_then(|answer| answer.get(at));
+            let outcomes = response.and_then(|response| response.get(at));
             let Some(known) = self.ids.get_mut(&job.id) else { continue };
             for (at, (topic, partition)) in job.marker.partitions.iter().enumerate() {
                 match outcomes.and_then(|outcomes| outcomes.get(at)) {

@@ -131,7 +131,7 @@ pub trait Cluster: fmt::Debug {
 
 /// The response to a request: the producer id and epoch to use, or [`Producer::NONE`] if the
 /// response has no such fields.
-pub type Answer = Result<Producer, TxnError>;
+pub type Response = Result<Producer, TxnError>;
 
 /// The transactional ids of one partition of `__transaction_state`.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ pub struct Shard {
     /// When to check each transactional id's deadlines next. At most one entry per id.
     wakes: BTreeSet<(Duration, Rc<str>)>,
     sender: Sender,
-    out: Outbox<Answer, WriteMarkers, Then>,
+    out: Outbox<Response, WriteMarkers, Then>,
     /// The first invariant that was found broken.
     violation: Option<String>,
 }
@@ -176,7 +176,7 @@ struct TransactionalId {
 #[derive(Debug)]
 enum Then {
     /// Apply the next state of a transactional id, and respond to the waiting requests.
-    Change { id: Rc<str>, next: Box<Metadata>, responses: Option<(Vec<Ticket>, Answer)> },
+    Change { id: Rc<str>, next: Box<Metadata>, responses: Option<(Vec<Ticket>, Response)> },
     /// Remove these expired transactional ids.
     Forget(Vec<Rc<str>>),
 }
@@ -222,7 +222,7 @@ impl Shard {
         now: Now,
         id: &Rc<str>,
         next: Metadata,
-        responses: Option<(Vec<Ticket>, Answer)>,
+        responses: Option<(Vec<Ticket>, Response)>,
     ) -> Result<(), TxnError> {
         self.check_change(id, &next)?;
         let max = self.settings.append_bytes_max;
@@ -333,10 +333,10 @@ impl Shard {
 }
 
 impl Coordinator for Shard {
-    type Answer = Answer;
-    type Ask = WriteMarkers;
+    type Response = Response;
+    type HostRequest = WriteMarkers;
 
-    fn poll_effect(&mut self) -> Option<Effect<Answer, WriteMarkers>> {
+    fn poll_effect(&mut self) -> Option<Effect<Response, WriteMarkers>> {
         self.out.poll()
     }
 
@@ -375,13 +375,13 @@ impl Coordinator for Shard {
             None => {}
             Some(Then::Forget(ids)) => self.forgotten(now, ids, outcome.is_ok()),
             Some(Then::Change { id, next, responses }) => {
-                if let Some((tickets, answer)) = responses {
+                if let Some((tickets, response)) = responses {
                     let max = self.settings.append_bytes_max;
                     let failed = |failure| match failure {
                         AppendFailure::TooLarge => TxnError::TooLarge { bytes: max, max },
                         _ => TxnError::Unwritten,
                     };
-                    self.respond_to_all(&tickets, outcome.map_err(failed).and(answer));
+                    self.respond_to_all(&tickets, outcome.map_err(failed).and(response));
                 }
                 match outcome {
                     Ok(()) => self.changed(now, &id, *next),

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{
-    AddPartitions, Answer, EndTxn, InitProducerId, Now, Partitions, Producer, Protocol, Shard,
+    AddPartitions, EndTxn, InitProducerId, Now, Partitions, Producer, Protocol, Response, Shard,
     Ticket, TxnError,
 };
 
@@ -94,8 +94,8 @@ impl Shard {
     }
 
     /// Sends the same response to requests that were merged.
-    pub(super) fn respond_to_all(&mut self, tickets: &[Ticket], answer: Answer) {
-        tickets.iter().for_each(|ticket| self.out.answer(*ticket, answer));
+    pub(super) fn respond_to_all(&mut self, tickets: &[Ticket], response: Response) {
+        tickets.iter().for_each(|ticket| self.out.respond(*ticket, response));
     }
 
     /// Rejects the waiting request, if there is one.

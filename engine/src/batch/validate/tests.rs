@@ -134,7 +134,7 @@ fn any_damage_is_reported_as_corruption() {
 #[test]
 fn a_request_holds_exactly_one_batch() {
     let one = batch(Codec::None);
-    let reject = |bytes: &[u8]| check(bytes, &rules()).expect_err("refused");
+    let reject = |bytes: &[u8]| check(bytes, &rules()).expect_err("rejected");
     assert!(matches!(reject(&[]), ValidateError::InvalidRecord(InvalidBatch::NoBatch)));
     assert!(matches!(
         reject(&one.repeat(2)),
@@ -169,7 +169,7 @@ fn a_client_may_not_write_what_is_not_its_to_write() {
     ];
     for (at, field, message) in cases {
         let rejected = check(&forged(batch(Codec::None), at, field), &rules());
-        assert_eq!(rejected.expect_err("refused").to_string(), message);
+        assert_eq!(rejected.expect_err("rejected").to_string(), message);
     }
 }
 
@@ -300,7 +300,7 @@ fn append_time_replaces_the_producers() {
         }
         // A producer may not set LogAppendTime.
         let claimed = forged(batch(codec), 22, &[0x08 | codec.id()]);
-        let rejected = check(&claimed, &options).expect_err("refused");
+        let rejected = check(&claimed, &options).expect_err("rejected");
         assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
         // In a CreateTime topic the bit is cleared.
         let stored = stored(&claimed, &rules());
@@ -385,7 +385,7 @@ fn a_million_bad_records_are_counted_but_not_all_described() {
     let bytes = builder.build(&mut Codecs::default());
     let rejected = check(&bytes, &ValidateOptions { compacted: true, ..rules() });
     let Err(ValidateError::InvalidRecord(InvalidBatch::Records(errors))) = rejected else {
-        panic!("refused for its records")
+        panic!("rejected for its records")
     };
     assert_eq!((errors.total, errors.listed.len()), (50_000, RECORD_ERRORS_MAX));
 }
@@ -430,7 +430,7 @@ fn a_bomb_is_too_large_and_is_only_opened_when_it_must_be() {
         let options = ValidateOptions { opened_bytes_max: 1 << 20, ..rules() };
         check(&bomb, &options).expect("stays closed");
         let opened = ValidateOptions { open_compressed: true, ..options };
-        let rejected = check(&bomb, &opened).expect_err("refused");
+        let rejected = check(&bomb, &opened).expect_err("rejected");
         assert!(matches!(rejected, ValidateError::OpensTooLarge(_)), "{rejected}");
     }
 }
@@ -508,12 +508,12 @@ fn a_controller_appends_in_its_own_epoch_only() {
 }
 
 #[test]
-fn dead_formats_are_refused_by_name() {
+fn dead_formats_are_rejected_by_name() {
     for (magic, wanted) in [(0u8, true), (1, true), (3, false), (0xFF, false)] {
         let mut bytes = placed_at(7, 5);
         bytes[16] = magic;
         let options = ValidateOptions { origin: Origin::Replica, ..rules() };
-        let rejected = check(&bytes, &options).expect_err("refused");
+        let rejected = check(&bytes, &options).expect_err("rejected");
         let old = matches!(rejected, ValidateError::UnsupportedForMessageFormat { .. });
         assert_eq!(old, wanted, "{rejected}");
     }

@@ -192,15 +192,15 @@ fn a_log_is_cut_where_it_leaves_the_leaders() {
             produce(&partition, batch(0, 10, 100)).await;
         }
         let follow = |epoch| partition.become_follower(FollowerSpec { epoch: LeaderEpoch(epoch) });
-        let leaves = |epoch, end| EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) };
+        let diverging = |epoch, end| EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) };
         follow(9);
         let cut = async |response| {
             partition.truncate_by_epoch(LeaderEpoch(9), response).await.expect("cut").0
         };
         // The leader's epoch 3 is longer than ours, and it has no epoch 4.
-        assert_eq!(cut(leaves(3, 35)).await, 30);
+        assert_eq!(cut(diverging(3, 35)).await, 30);
         // The leader's epoch 2 is shorter; a batch that spans the boundary is removed whole.
-        assert_eq!(cut(leaves(2, 15)).await, 10);
+        assert_eq!(cut(diverging(2, 15)).await, 10);
         assert_eq!(partition.last_epoch(), Some(LeaderEpoch(1)));
         assert_eq!(partition.offsets().high_watermark, Offset(10));
     });

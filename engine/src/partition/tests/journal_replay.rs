@@ -72,7 +72,7 @@ fn a_directory_that_another_program_used_is_rejected() {
         let clean = CleanShutdown { broker_epoch: 3 };
         clean.write(rt, Path::new(ROOT)).await.expect("written");
     });
-    let reported = rejected.expect_err("refused").to_string();
+    let reported = rejected.expect_err("rejected").to_string();
     assert!(reported.contains(FILE) && reported.contains("another program"), "{reported}");
 
     let rejected = replay_after(7, async |rt: &Rt| {
@@ -82,7 +82,7 @@ fn a_directory_that_another_program_used_is_rejected() {
         let size = 12 + u64::from(u32::from_be_bytes(first[8..12].try_into().expect("4 bytes")));
         overwrite(rt, &log, size, &batch_of_others()).await;
     });
-    let reported = rejected.expect_err("refused").to_string();
+    let reported = rejected.expect_err("rejected").to_string();
     assert!(reported.contains("has others in their place"), "{reported}");
 }
 
@@ -228,7 +228,7 @@ fn a_journal_of_another_directory_is_rejected() {
         assert_ne!(other, text);
         rt.replace_file(&meta, other.as_bytes()).await.expect("written");
     });
-    let reported = rejected.expect_err("refused").to_string();
+    let reported = rejected.expect_err("rejected").to_string();
     assert!(reported.contains("another log directory"), "{reported}");
     assert!(reported.contains("restore meta.properties"), "{reported}");
 }
@@ -243,7 +243,7 @@ fn damage_before_intact_frames_is_rejected() {
         let replayed = replay_after(9, async move |rt: &Rt| {
             overwrite(rt, &path, at, b"????").await;
         });
-        let reported = replayed.expect_err("refused").to_string();
+        let reported = replayed.expect_err("rejected").to_string();
         assert!(reported.contains(FILE) && reported.contains("damaged"), "byte {at}: {reported}");
     }
 }

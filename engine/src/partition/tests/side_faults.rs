@@ -152,7 +152,7 @@ fn a_batch_that_is_too_large_to_be_opened_is_found_by_its_time() {
         produce(&partition, Slice::from_vec(builder.build(&mut Codecs::default()))).await;
         for query in [OffsetQuery::AtTime(now + 11), OffsetQuery::MaxTimestamp] {
             let found = partition.list_offset(query, ReadBound::HighWatermark).await;
-            let found = found.expect("answered").expect("there");
+            let found = found.expect("a response").expect("there");
             assert!((1..=3).contains(&found.offset.0), "{found:?}");
             assert_eq!(found.timestamp_ms, now + 12);
         }

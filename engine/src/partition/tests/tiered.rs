@@ -195,7 +195,7 @@ fn requests_for_the_end_offset_of_a_lost_leader_epoch_are_rejected_until_it_is_r
     on(&world, node, async |rt| {
         let partition = Kit::start(&rt).await.lead(tiered(), 3).await;
         partition.log.replace_epochs(vec![(2, 6), (3, 10)]);
-        let end_of = |epoch| partition.leaves(Offset(10), Some(LeaderEpoch(epoch)));
+        let end_of = |epoch| partition.diverging_epoch(Offset(10), Some(LeaderEpoch(epoch)));
         assert!(matches!((end_of(0), end_of(2)), (Err(ReadError::Remote(_)), Ok(None))));
         let leaders = EpochEnd { epoch: LeaderEpoch(0), end: Offset(8) };
         assert_eq!(partition.common_end(leaders), Offset(0));

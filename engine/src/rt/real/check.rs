@@ -27,7 +27,7 @@ pub enum StartError {
          run the container with --security-opt seccomp=unconfined, or with a profile that allows \
          io_uring_setup, io_uring_enter and io_uring_register"
     )]
-    Refused(io::Error),
+    Denied(io::Error),
     /// The kernel lacks io_uring or one of its operations.
     #[error("this kernel ({release}) has no {missing}; Linux 5.8 or newer is needed")]
     Kernel {
@@ -230,10 +230,10 @@ fn from_setup(e: io::Error) -> StartError {
         Some(libc::EPERM) if !["", "0"].contains(&switch) => {
             StartError::Disabled(switch.to_owned())
         }
-        Some(libc::EPERM | libc::EACCES) => StartError::Refused(e),
+        Some(libc::EPERM | libc::EACCES) => StartError::Denied(e),
         // Docker's default profile returns ENOSYS for unknown system calls, as does a kernel
         // without io_uring.
-        Some(libc::ENOSYS) if kernel_at_least(5, 8) => StartError::Refused(e),
+        Some(libc::ENOSYS) if kernel_at_least(5, 8) => StartError::Denied(e),
         Some(libc::ENOSYS) => StartError::Kernel { release: kernel_release(), missing: "io_uring" },
         Some(libc::ENOMEM) => {
             let limit_bytes = raise(libc::RLIMIT_MEMLOCK, 0).map_or(0, |limit| limit.rlim_cur);
@@ -294,9 +294,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_names_its_remedy() {
-        let refused = from_setup(io::Error::from_raw_os_error(libc::EPERM)).to_string();
-        assert!(refused.contains("seccomp") || refused.contains("sysctl"), "{refused}");
+    fn every_rejection_names_its_remedy() {
+        let rejected = from_setup(io::Error::from_raw_os_error(libc::EPERM)).to_string();
+        assert!(rejected.contains("seccomp") || rejected.contains("sysctl"), "{rejected}");
         let blocked = from_setup(io::Error::from_raw_os_error(libc::ENOSYS)).to_string();
         assert!(blocked.contains("seccomp"), "{blocked}");
         let memory = from_setup(io::Error::from_raw_os_error(libc::ENOMEM)).to_string();

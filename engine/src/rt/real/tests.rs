@@ -159,9 +159,9 @@ fn a_function_that_panics_before_its_future_is_a_failed_core(mode: IoMode) {
 
 fn a_cpu_that_is_not_there_is_named(mode: IoMode) {
     let spec = CoreSpec { cpu: Some(9999), ..CoreSpec::default() };
-    let refused = start_on(mode, vec![(spec, main(|_| async {}))]).map(drop).unwrap_err();
-    assert!(matches!(refused, StartError::Cpu { cpu: 9999, .. }), "{refused}");
-    assert!(refused.to_string().contains("9999"));
+    let rejected = start_on(mode, vec![(spec, main(|_| async {}))]).map(drop).unwrap_err();
+    assert!(matches!(rejected, StartError::Cpu { cpu: 9999, .. }), "{rejected}");
+    assert!(rejected.to_string().contains("9999"));
 }
 
 fn a_pinned_core_runs_on_its_cpu(mode: IoMode) {

@@ -317,15 +317,15 @@ behaviours! {
         let addr = listener.local_addr();
         listener.shutdown();
         drop(listener);
-        let refused = rt.connect(addr).await;
-        assert_eq!(refused.map(|_| ()).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        let rejected = rt.connect(addr).await;
+        assert_eq!(rejected.map(|_| ()).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
 
     async fn a_port_that_is_not_open_refuses(rt: Rt, _dir: PathBuf) {
         let listener = rt.bind(ANY_PORT, 16).unwrap();
         let addr = listener.local_addr();
-        let refused = rt.connect(addr).await;
-        assert_eq!(refused.map(|_| ()).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        let rejected = rt.connect(addr).await;
+        assert_eq!(rejected.map(|_| ()).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
         listener.open().unwrap();
         listener.open().unwrap();
         let (_client, accepted) = (rt.connect(addr).await.unwrap(), listener.accept().await);

@@ -190,7 +190,7 @@ impl Serve<ApiCore> for AddToTxn {
             if !named().all(|(topic, partition)| exists(&image, topic, partition)) {
                 return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             }
-            let added = txns::ask(&core, shard, |shard, now, ticket| {
+            let added = txns::send_request(&core, shard, |shard, now, ticket| {
                 let request = AddPartitions { id: &id, producer, partitions: &all, protocol };
                 shard.add_partitions(now, ticket, request);
             });

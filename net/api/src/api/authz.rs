@@ -63,13 +63,15 @@ impl Cx {
         }
         let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
         authorizer.remembering(last, (operation, kind, name), || {
-            self.ask(|acls, requester| authorizer.allows(acls, requester, operation, kind, name))
+            self.evaluate(|acls, requester| {
+                authorizer.allows(acls, requester, operation, kind, name)
+            })
         })
     }
 
     /// Whether the principal may do `operation` to some resource of the kind.
     pub fn may_any(&self, operation: Operation, kind: ResourceKind) -> bool {
-        self.ask(|acls, requester| {
+        self.evaluate(|acls, requester| {
             self.core.authorizer.allows_any(acls, requester, operation, kind)
         })
     }
@@ -84,7 +86,7 @@ impl Cx {
     /// metadata log was lost, ACLs may be missing, so `allow.everyone.if.no.acl.found` does not apply.
     pub fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
-        self.ask(|_, requester| match is_log_lost {
+        self.evaluate(|_, requester| match is_log_lost {
             true => Authorizer::allows_explicitly(acls, requester, operation, kind, CLUSTER),
             false => self.core.authorizer.allows(acls, requester, operation, kind, CLUSTER),
         })
@@ -95,7 +97,7 @@ impl Cx {
         self.row.permission.rule(self.conn.for_controllers, self.version)
     }
 
-    fn ask(&self, decide: impl FnOnce(&Acls, Requester<'_>) -> bool) -> bool {
+    fn evaluate(&self, decide: impl FnOnce(&Acls, Requester<'_>) -> bool) -> bool {
         let identity = self.conn.identity.borrow();
         let requester =
             Requester { principal: &identity.principal, host: identity.peer.ip().to_canonical() };

@@ -166,7 +166,7 @@ impl Cx {
         &self,
         to: CoreId,
         call: C,
-    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C, F, By> {
+    ) -> impl Future<Output = Result<C::Response, CallError>> + use<C, F, By> {
         F::of(&self.core).call(to, call)
     }
 
@@ -175,7 +175,7 @@ impl Cx {
     /// find the active controller itself.
     pub async fn change<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<ControllerCore, Answer = Decided<T>>,
+        C: Serve<ControllerCore, Response = Decided<T>>,
     {
         match self.conn.for_controllers {
             true if self.leads().await => {
@@ -194,7 +194,7 @@ impl Cx {
     /// Like `change`, for a request that the controller may reject as a whole.
     pub async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<ControllerCore, Answer = Decided<Result<T, replication::controller::Refusal>>>,
+        C: Serve<ControllerCore, Response = Decided<Result<T, replication::controller::Rejection>>>,
     {
         self.change(request).await?.map_err(Failure::from)
     }

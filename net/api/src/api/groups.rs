@@ -1,7 +1,7 @@
 //! Helpers shared by the group APIs.
 
 use cold::BTreeSet;
-use coordinator::group::Answer;
+use coordinator::group::Response;
 use engine::ids::CoreId;
 use replication::features::GROUP_VERSION;
 use wire::error_code::ErrorCode;
@@ -47,13 +47,13 @@ pub fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 
 /// Sends a request about several groups with one call per core. `call` builds that call from the
 /// groups and their partitions of `__consumer_offsets`.
-pub async fn ask<C, T, By>(
+pub async fn send_request<C, T, By>(
     cx: &Cx,
     names: &[&str],
     call: impl Fn(Vec<(i32, String)>) -> C,
 ) -> Vec<Result<T, ErrorCode>>
 where
-    C: Serve<ApiCore, By, Answer = Vec<Result<T, ErrorCode>>>,
+    C: Serve<ApiCore, By, Response = Vec<Result<T, ErrorCode>>>,
 {
     let mut outcomes = Vec::new();
     let mut scatter = Scatter::new();
@@ -64,19 +64,19 @@ where
             Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
         }));
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| call(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| call(parts.into_vec())).await {
         outcomes[slot] = outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     }
     outcomes
 }
 
 /// Converts a coordinator's response that has one outcome per member or partition.
-pub fn parts(response: Answer) -> PartOutcomes {
+pub fn parts(response: Response) -> PartOutcomes {
     match response {
-        Answer::Parts(Ok(parts)) => {
+        Response::Parts(Ok(parts)) => {
             Ok(parts.into_iter().map(|part| part.map_err(|error| error.code())).collect())
         }
-        Answer::Parts(Err(error)) => Err(error.code()),
+        Response::Parts(Err(error)) => Err(error.code()),
         _ => unreachable!("a request with parts gets an outcome per part"),
     }
 }

@@ -68,7 +68,7 @@ pub(crate) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
             });
         }
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| ListOffsets(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| ListOffsets(parts.into_vec())).await {
         found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
     }
     let mut found = found.into_iter();

@@ -156,7 +156,7 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
     for name in missing {
         let allowed = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER)
             || cx.allows(Operation::Create, ResourceKind::Topic, &name);
-        if names::refusal(&name).is_some() {
+        if names::rejection(&name).is_some() {
             rejected.insert(name, ErrorCode::INVALID_TOPIC_EXCEPTION);
         } else if auto && !allowed {
             rejected.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);

@@ -127,7 +127,7 @@ fn build_response(
 impl Serve<ApiCore> for CommitOffsets {
     async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> PartOutcomes {
         let host = core.coordinator.groups.host(shard)?;
-        let committed = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
+        let committed = host.call(|shard, now, ticket| shard.commit(now, ticket, &request));
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
         let outcome = match select(pin!(committed), late).await {
             Either::Left((outcome, _)) => outcome?,

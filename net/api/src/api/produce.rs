@@ -91,7 +91,7 @@ async fn call_owners(cx: &Cx, request: &ProduceRequest<'_>, acks: Acks, plan: &m
         })
     });
     let call = |parts| ProduceCall { acks, timeout, parts, txn: txn.clone() };
-    for (slot, outcome) in scatter.ask(cx, call).await {
+    for (slot, outcome) in scatter.call(cx, call).await {
         let outcome = outcome.unwrap_or_else(|error| Err(Failure::from_error(&error).into()));
         plan.parts[slot] = Part::Done(outcome);
     }

@@ -59,7 +59,7 @@ impl Receiver<Core> for Dispatcher {
 }
 
 macro_rules! dispatch {
-    (hot { $($call:ident -> $answer:ty $(, $cancellable:ident)?;)* } cold $cold:tt) => {
+    (hot { $($call:ident -> $response:ty $(, $cancellable:ident)?;)* } cold $cold:tt) => {
         fn dispatch(core: &Rc<ApiCore>, from: CoreId, ticket: Ticket, request: Request) {
             match request {
                 $(Request::$call(call) => {
@@ -82,7 +82,7 @@ net_core::every_call!(dispatch);
 pub fn serve<C: Serve<F, By>, F: ServingFloor, By>(
     core: &Rc<ApiCore>,
     call: C,
-) -> impl Future<Output = C::Answer> + use<C, F, By> {
+) -> impl Future<Output = C::Response> + use<C, F, By> {
     C::serve(Rc::clone(F::of(core)), call)
 }
 

@@ -164,6 +164,6 @@ async fn serve(arguments: Arguments<(Cx, Frame)>) -> Reply {
         }
     })
     .await;
-    core.requests.answered(super::row_index(row), core.rt.now().since(started));
+    core.requests.on_response(super::row_index(row), core.rt.now().since(started));
     reply
 }

@@ -57,7 +57,7 @@ impl<P> Scatter<P> {
     }
 
     /// Sends one call to each core, concurrently, and returns each slot's outcome.
-    pub async fn ask<C, F, O, By>(
+    pub async fn call<C, F, O, By>(
         mut self,
         cx: &Cx,
         call: impl Fn(Parts<P>) -> C,
@@ -65,19 +65,19 @@ impl<P> Scatter<P> {
     where
         C: Serve<F, By>,
         F: ServingFloor,
-        C::Answer: IntoIterator<Item = O>,
+        C::Response: IntoIterator<Item = O>,
     {
         if self.cores.len() == 1 {
             let only = self.cores.pop().expect("there is one");
-            return only.ask(cx, &call).await;
+            return only.call(cx, &call).await;
         }
-        let calls = self.cores.into_iter().map(|per_core| per_core.ask(cx, &call));
+        let calls = self.cores.into_iter().map(|per_core| per_core.call(cx, &call));
         join_all(calls).await.into_iter().flatten().collect()
     }
 }
 
 impl<P> PerCore<P> {
-    async fn ask<C, F, O, By>(
+    async fn call<C, F, O, By>(
         self,
         cx: &Cx,
         call: &impl Fn(Parts<P>) -> C,
@@ -85,7 +85,7 @@ impl<P> PerCore<P> {
     where
         C: Serve<F, By>,
         F: ServingFloor,
-        C::Answer: IntoIterator<Item = O>,
+        C::Response: IntoIterator<Item = O>,
     {
         let slots = self.slots.into_iter();
         match cx.call(self.core, call(self.parts)).await {

@@ -132,7 +132,7 @@ impl Plan {
             let limits = divide(limits, called.replace(called.get() + 1), cores);
             ShareCall { member: Arc::clone(member), parts: parts.into_vec(), limits }
         };
-        for (at, outcome) in scatter.ask(cx, call).await {
+        for (at, outcome) in scatter.call(cx, call).await {
             let slot = &mut *slots[at].1;
             let earlier = slot.outcome.acknowledge_error.take();
             slot.outcome = outcome.unwrap_or_else(|error| {

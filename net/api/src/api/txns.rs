@@ -56,14 +56,14 @@ pub fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
 }
 
 /// Calls a transaction coordinator on this core, and waits up to its commit timeout.
-pub async fn ask(
+pub async fn send_request(
     core: &ApiCore,
     shard: i32,
     call: impl FnOnce(&mut Shard, Now, Ticket),
 ) -> TxnProducer {
     let host = core.coordinator.transactions.host(shard)?;
     let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
-    match select(pin!(host.ask(call)), late).await {
+    match select(pin!(host.call(call)), late).await {
         Either::Left((outcome, _)) => outcome?.map_err(|error| error.code()),
         // Timed out, but the change may still become durable.
         Either::Right(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),

@@ -124,10 +124,10 @@ impl Homes {
         }
         let me = self.broker;
         let has_replica = |partition: &image::Partition| partition.replicas.contains(&me);
-        let leaves = |change: &&PartitionChange| {
+        let removes_replica = |change: &&PartitionChange| {
             change.old.as_deref().is_some_and(has_replica) && !has_replica(&change.new)
         };
-        let left = delta.partitions_changed.iter().filter(leaves);
+        let left = delta.partitions_changed.iter().filter(removes_replica);
         let left: Vec<_> =
             left.map(|change| (Arc::clone(&change.topic), change.partition)).collect();
         for (topic, partition) in &left {

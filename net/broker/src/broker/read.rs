@@ -66,7 +66,7 @@ impl LeaderReader {
             None => peers.brokers.open(&endpoint, TIMEOUT).await.map_err(Failure::network)?,
         };
         let request = request(&channel, name, &call);
-        let frame = channel.ask(&request, WAIT + TIMEOUT).await.map_err(Failure::network)?;
+        let frame = channel.call(&request, WAIT + TIMEOUT).await.map_err(Failure::network)?;
         let response: FetchResponse<'_> = frame.read().map_err(Failure::network)?;
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
         let data = data.ok_or(Failure::bare(ErrorCode(response.error_code)))?;
@@ -133,7 +133,7 @@ impl Serve<BrokerCore> for ReadBatches {
             let open = || leadership::open(&core, call.key, access).map_err(Failure::bare);
             let (from, up_to) = (Offset(call.from), ReadBound::HighWatermark);
             if call.last_epoch.is_some() {
-                match open()?.leaves(from, call.last_epoch) {
+                match open()?.diverging_epoch(from, call.last_epoch) {
                     Ok(None) => {}
                     Ok(Some(_)) => return Ok(Committed::Diverged),
                     Err(error) => return failed(&error),

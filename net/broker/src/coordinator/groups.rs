@@ -5,7 +5,9 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 
 use cold::BTreeSet;
-use coordinator::group::{Ask, ChangeShareState, Pattern, Rebalance, Resolve, Shard, StateChange};
+use coordinator::group::{
+    ChangeShareState, HostRequest, Pattern, Rebalance, Resolve, Shard, StateChange,
+};
 use coordinator::host::Now;
 use futures_util::future::{Either, select};
 
@@ -46,10 +48,10 @@ impl Hosted for Shard {
         }
     }
 
-    async fn fulfill(host: Rc<Host<Self>>, query: Ask) {
+    async fn fulfill(host: Rc<Host<Self>>, query: HostRequest) {
         match query {
-            Ask::Resolve(query) => resolve(&host, query).await,
-            Ask::ShareState(query) => change_share_state(&host, query).await,
+            HostRequest::Resolve(query) => resolve(&host, query).await,
+            HostRequest::ShareState(query) => change_share_state(&host, query).await,
         }
     }
 }

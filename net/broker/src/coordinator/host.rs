@@ -47,7 +47,10 @@ pub trait Hosted: Coordinator + Sized + 'static {
     fn report_events(&mut self, _outside: &Self::Outside) {}
 
     /// Serves a query from the coordinator, and passes the result back to it.
-    fn fulfill(host: Rc<Host<Self>>, query: Self::Ask) -> impl Future<Output = ()> + 'static;
+    fn fulfill(
+        host: Rc<Host<Self>>,
+        query: Self::HostRequest,
+    ) -> impl Future<Output = ()> + 'static;
 }
 
 /// The settings of a host.
@@ -75,7 +78,7 @@ pub struct Host<S: Hosted = group::Shard> {
     /// Woken when the state becomes [`State::Gone`].
     pub(super) ended: Waiters,
     shard: RefCell<S>,
-    waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<S::Answer>>>,
+    waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<S::Response>>>,
     next_ticket: Cell<u64>,
     /// Reads that wait until the state that they saw is durable, each with the last append that it
     /// depends on.
@@ -271,7 +274,10 @@ impl<S: Hosted> Host<S> {
 
     /// Calls the coordinator and waits for its response. If the future is dropped, the response is
     /// discarded.
-    pub async fn ask(&self, call: impl FnOnce(&mut S, Now, Ticket)) -> Result<S::Answer, NoHost> {
+    pub async fn call(
+        &self,
+        call: impl FnOnce(&mut S, Now, Ticket),
+    ) -> Result<S::Response, NoHost> {
         let ticket = Ticket(self.next_ticket.get());
         self.next_ticket.set(ticket.0 + 1);
         let (sender, response) = oneshot::channel();
@@ -340,7 +346,7 @@ impl<S: Hosted> Host<S> {
             let effect = self.shard.borrow_mut().poll_effect();
             match effect {
                 None => return,
-                Some(Effect::Answer(ticket, response)) => {
+                Some(Effect::Response(ticket, response)) => {
                     let waiting = self.waiting.borrow_mut().remove(&ticket);
                     if let Some(waiting) = waiting {
                         let _ = waiting.send(response);
@@ -351,7 +357,7 @@ impl<S: Hosted> Host<S> {
                     self.to_write.raise();
                 }
                 Some(Effect::Append(_)) => {}
-                Some(Effect::Ask(query)) => {
+                Some(Effect::HostRequest(query)) => {
                     if let Some(me) = self.me.upgrade() {
                         self.rt.spawn("coordinator-question", S::fulfill(me, query)).detach();
                     }

@@ -64,7 +64,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
             }
         });
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| MovePartitions(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| MovePartitions(parts.into_vec())).await {
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         results[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
     }

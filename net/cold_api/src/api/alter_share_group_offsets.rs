@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{Answer, GroupError};
+use coordinator::group::{GroupError, Response};
 use wire::error_code::ErrorCode;
 use wire::msg::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
@@ -99,7 +99,7 @@ impl Serve<ApiCore, ColdApis> for ChangeShareOffsets {
             let no_host = |error: NoHost| Failure::bare(error.code());
             let failure = |error: GroupError| Failure::new(error.code(), error.message(&group));
             let host = core.coordinator.groups.host(shard).map_err(no_host)?;
-            let changed = host.ask(|shard, now, ticket| match &change {
+            let changed = host.call(|shard, now, ticket| match &change {
                 OffsetsChange::Alter(offsets) => {
                     shard.alter_share_offsets(now, ticket, &group, offsets)
                 }
@@ -107,7 +107,7 @@ impl Serve<ApiCore, ColdApis> for ChangeShareOffsets {
                     shard.delete_share_offsets(now, ticket, &group, topics)
                 }
             });
-            let Answer::Parts(parts) = changed.await.map_err(no_host)? else {
+            let Response::Parts(parts) = changed.await.map_err(no_host)? else {
                 unreachable!("a request with parts gets an outcome per part")
             };
             Ok(parts.map_err(failure)?.into_iter().map(|part| part.err().map(failure)).collect())

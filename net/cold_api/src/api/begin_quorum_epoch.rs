@@ -9,7 +9,7 @@ use wire::msg::begin_quorum_epoch::{
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask_as_leader, check, report_if_foreign};
+use super::quorum::{call_as_leader, check, report_if_foreign};
 use crate::conn::reply::Reply;
 use crate::controller::voters::endpoint;
 
@@ -33,11 +33,16 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
     let (leader, epoch) = (BrokerId(requested.leader_id), LeaderEpoch(requested.leader_epoch));
     let endpoints = request.leader_endpoints.iter().take(LISTENERS_MAX);
     let endpoints = endpoints.map(|it| endpoint(it.name, it.host, it.port)).collect();
-    let status =
-        match ask_as_leader(cx, Request::BeginEpoch { leader, epoch, receiver }, endpoints).await {
-            Ok(status) => status,
-            Err(code) => return reject(code),
-        };
+    let status = match call_as_leader(
+        cx,
+        Request::BeginEpoch { leader, epoch, receiver },
+        endpoints,
+    )
+    .await
+    {
+        Ok(status) => status,
+        Err(code) => return reject(code),
+    };
     let result = PartitionResult {
         partition_index: 0,
         error_code: status.code.into(),

@@ -26,7 +26,7 @@ use crate::core::Serve;
 pub(super) async fn handle(cx: &Cx, request: ConsumerGroupDescribeRequest<'_>) -> Reply {
     let names: Vec<&str> = request.group_ids.iter().collect();
     let found: ConsumerGroupDescriptions = match groups::broker_assigns(cx) {
-        Ok(()) => groups::ask(cx, &names, DescribeConsumerGroups).await,
+        Ok(()) => groups::send_request(cx, &names, DescribeConsumerGroups).await,
         Err(code) => names.iter().map(|_| Err(code)).collect(),
     };
     let members = found.iter().flatten().flatten().flat_map(|group| &group.members);

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{Answer, ConsumerHeartbeat, GroupError, Pattern};
+use coordinator::group::{ConsumerHeartbeat, GroupError, Pattern, Response};
 use wire::error_code::ErrorCode;
 use wire::msg::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -116,9 +116,9 @@ impl Serve<ApiCore, ColdApis> for ConsumerGroupBeat {
             let group = beat.group.clone();
             let (assignor, pattern) = (beat.assignor.clone(), beat.pattern.clone());
             let outcome =
-                host.ask(|shard, now, ticket| shard.consumer_heartbeat(now, ticket, *beat)).await;
+                host.call(|shard, now, ticket| shard.consumer_heartbeat(now, ticket, *beat)).await;
             match outcome.map_err(unserved)? {
-                Answer::Heartbeat(outcome) => outcome.map_err(|error| {
+                Response::Heartbeat(outcome) => outcome.map_err(|error| {
                     let message = match (error, assignor, pattern) {
                         (GroupError::UnsupportedAssignor, Some(assignor), _) => {
                             not_supported(&core, &assignor)

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use cold::{BTreeSet, join_all};
-use coordinator::group::Answer;
+use coordinator::group::Response;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -21,7 +21,7 @@ use crate::error_codes::{Coded, Failure};
 pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
     let mut seen = BTreeSet::new();
     let names: Vec<&str> = request.groups_names.iter().filter(|name| seen.insert(*name)).collect();
-    let outcomes = groups::ask(cx, &names, DeleteGroups).await;
+    let outcomes = groups::send_request(cx, &names, DeleteGroups).await;
     let failures = outcomes.into_iter().map(|it| it.map_err(Failure::bare).flatten().err());
     let failures: Vec<_> = failures.collect();
     let results = names.iter().zip(&failures).map(|(group_id, failure)| DeletableGroupResult {
@@ -51,8 +51,8 @@ async fn delete(
     group: String,
 ) -> Result<Result<(), Failure>, ErrorCode> {
     let host = core.coordinator.groups.host(shard)?;
-    match host.ask(|shard, now, ticket| shard.delete_group(now, ticket, &group)).await? {
-        Answer::Parts(outcome) => {
+    match host.call(|shard, now, ticket| shard.delete_group(now, ticket, &group)).await? {
+        Response::Parts(outcome) => {
             Ok(outcome.map(drop).map_err(|error| Failure::new(error.code(), error.message(&group))))
         }
         _ => unreachable!("a group deletion gets a deletion response"),

@@ -57,7 +57,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
     let timeout = millis(request.timeout_ms.into());
     let timeout = timeout.min(TIMEOUT_MAX);
     let call = |parts: Parts<_>| DeleteRecords { parts: parts.into_vec(), timeout };
-    for (slot, outcome) in scatter.ask(cx, call).await {
+    for (slot, outcome) in scatter.call(cx, call).await {
         starts[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
     }
     let mut starts = starts.into_iter();
@@ -111,7 +111,7 @@ pub async fn delete_before(
     match outcome.map_err(|error| error.code()).map(|mut starts| starts.pop()) {
         Ok(Some(Ok(_))) => Ok(()),
         Ok(Some(Err(code))) | Err(code) => Err(code.to_string()),
-        Ok(None) => Err("no answer".into()),
+        Ok(None) => Err("no response".into()),
     }
 }
 

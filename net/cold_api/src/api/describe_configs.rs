@@ -75,7 +75,7 @@ fn find(cx: &Cx, image: &Image, requested: &DescribeConfigsResource<'_>) -> Resu
     let set = image.configs().get(&resource).map_or(&none, |set| &**set);
     match requested.resource_type {
         TOPIC => {
-            if let Some(error) = names::refusal(name) {
+            if let Some(error) = names::rejection(name) {
                 return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error));
             }
             if image.topics().named(name).is_none() {

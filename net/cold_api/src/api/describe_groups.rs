@@ -21,7 +21,7 @@ use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeGroupsRequest<'_>) -> Reply {
     let names: Vec<&str> = request.groups.iter().collect();
-    let found = groups::ask(cx, &names, DescribeGroups).await;
+    let found = groups::send_request(cx, &names, DescribeGroups).await;
     let members = found.iter().flatten().flatten().map(|group| 1 + group.members.len());
     cx.claim(names.len() + members.sum::<usize>()).await;
     let message = |(name, found): (&&str, &Result<Result<_, Absent>, _>)| match found {

@@ -31,7 +31,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Re
     // huge response.
     let mut seen = BTreeSet::new();
     for topic in &request.topics {
-        let id = match names::refusal(topic.name) {
+        let id = match names::rejection(topic.name) {
             Some(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
             None => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
         };
@@ -47,7 +47,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Re
             });
         }
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| ListProducers(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| ListProducers(parts.into_vec())).await {
         found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
     }
     let mut found = found.into_iter();

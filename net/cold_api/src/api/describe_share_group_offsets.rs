@@ -58,7 +58,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeShareGroupOffsetsRequest<'_
         Err(failure) => names.iter().map(|_| Err(failure.clone())).collect(),
         Ok(()) => {
             let distinct = groups::distinct(names.iter().copied());
-            let lists = groups::ask(cx, &distinct, ListSharePartitions).await;
+            let lists = groups::send_request(cx, &distinct, ListSharePartitions).await;
             let lists: BTreeMap<_, _> = distinct.into_iter().zip(lists).collect();
             let wanted = requested.iter().map(|group| match &lists[group.group_id] {
                 Ok(list) => Ok(topics(cx, &image, group, list)),

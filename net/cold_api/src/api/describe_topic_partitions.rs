@@ -120,7 +120,7 @@ impl<'a> Page<'a> {
         let Some(topic) = self.image.topics().named(name) else {
             if let Missing::Say = missing {
                 self.topics.push(DescribeTopicPartitionsResponseTopic {
-                    error_code: match names::refusal(name) {
+                    error_code: match names::rejection(name) {
                         Some(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
                         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     }

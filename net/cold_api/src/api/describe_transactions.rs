@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) ->
             }
         }));
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| DescribeTxns(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| DescribeTxns(parts.into_vec())).await {
         described[slot] = outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     }
     let partitions = described.iter().flatten().map(|txn| txn.partitions.len());

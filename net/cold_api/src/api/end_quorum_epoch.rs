@@ -11,7 +11,7 @@ use wire::primitives::Uuid;
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask, check};
+use super::quorum::{check, send_request};
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply {
@@ -37,7 +37,7 @@ pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply
         }
     };
     let (leader, epoch) = (BrokerId(requested.leader_id), LeaderEpoch(requested.leader_epoch));
-    let status = match ask(cx, Request::EndEpoch { leader, epoch, successors }).await {
+    let status = match send_request(cx, Request::EndEpoch { leader, epoch, successors }).await {
         Ok(status) => status,
         Err(code) => return reject(code),
     };

@@ -83,7 +83,7 @@ pub(super) async fn call_with_ids(
     shard: i32,
     call: impl Fn(&mut Shard, Now, Ticket),
 ) -> TxnProducer {
-    let outcome = txns::ask(core, shard, &call).await;
+    let outcome = txns::send_request(core, shard, &call).await;
     // A coordinator that is still loading returns the same error code.
     if outcome != Err(TxnError::NoProducerId.code())
         || core.coordinator.transactions.host(shard).is_err()
@@ -91,7 +91,7 @@ pub(super) async fn call_with_ids(
         return outcome;
     }
     wait_for_ids(core).await?;
-    txns::ask(core, shard, &call).await
+    txns::send_request(core, shard, &call).await
 }
 
 /// Runs on the core that owns the transaction's coordinator.

@@ -7,7 +7,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{Answer, JoinRequest};
+use coordinator::group::{JoinRequest, Response};
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::msg::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
@@ -120,12 +120,12 @@ impl Serve<ApiCore, ColdApis> for JoinGroup {
         cold::boxed(async move {
             let member = request.member.clone();
             let outcome = match core.coordinator.groups.host(shard) {
-                Ok(host) => host.ask(|shard, now, ticket| shard.join(now, ticket, request)).await,
+                Ok(host) => host.call(|shard, now, ticket| shard.join(now, ticket, request)).await,
                 Err(code) => Err(code),
             };
             match outcome {
-                Ok(Answer::Joined(Ok(joined))) => Ok(joined),
-                Ok(Answer::Joined(Err((error, member)))) => Err((error.code(), member)),
+                Ok(Response::Joined(Ok(joined))) => Ok(joined),
+                Ok(Response::Joined(Err((error, member)))) => Err((error.code(), member)),
                 Ok(_) => unreachable!("a join gets a join response"),
                 Err(error) => Err((error.code(), member)),
             }

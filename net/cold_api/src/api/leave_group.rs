@@ -70,7 +70,7 @@ impl Serve<ApiCore, ColdApis> for LeaveGroup {
         cold::boxed(async move {
             let host = core.coordinator.groups.host(shard)?;
             groups::parts(
-                host.ask(|shard, now, ticket| shard.leave(now, ticket, &group, &leavers)).await?,
+                host.call(|shard, now, ticket| shard.leave(now, ticket, &group, &leavers)).await?,
             )
         })
     }

@@ -80,7 +80,7 @@ impl Serve<ApiCore, ColdApis> for DeleteOffsets {
         cold::boxed(async move {
             let host = core.coordinator.groups.host(shard)?;
             groups::parts(
-                host.ask(|shard, _, ticket| shard.delete_offsets(ticket, &group, &places)).await?,
+                host.call(|shard, _, ticket| shard.delete_offsets(ticket, &group, &places)).await?,
             )
         })
     }

@@ -62,12 +62,12 @@ pub(super) async fn handle(cx: &Cx, request: OffsetFetchRequest<'_>) -> Reply {
         fetched.push(match home(cx, group.id) {
             Err(code) => Some(Err(code)),
             Ok((shard, core)) => {
-                scatter.add(core, slot, ask(shard, group, request.require_stable));
+                scatter.add(core, slot, group_call(shard, group, request.require_stable));
                 None
             }
         });
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| FetchOffsets(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| FetchOffsets(parts.into_vec())).await {
         fetched[slot] = Some(outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)));
     }
     let fetched = fetched.into_iter().map(|fetched| fetched.expect("every group was asked"));
@@ -133,7 +133,7 @@ fn known(cx: &Cx, image: &Image, name: &str, id: Uuid) -> Result<(String, Uuid),
     }
 }
 
-fn ask(shard: i32, group: &Group<'_>, stable_only: bool) -> FetchOffsetsOfGroup {
+fn group_call(shard: i32, group: &Group<'_>, stable_only: bool) -> FetchOffsetsOfGroup {
     let topics = group.topics.as_ref().map(|topics| {
         let known = topics.iter().filter_map(|topic| {
             let (name, id) = topic.known.clone().ok()?;
@@ -153,7 +153,7 @@ fn topic_responses(
     offsets: OffsetsOfGroup,
 ) -> Vec<TopicResponse> {
     match offsets {
-        OffsetsOfGroup::Asked(offsets) => {
+        OffsetsOfGroup::Requested(offsets) => {
             let mut offsets = offsets.into_iter();
             let topics = group.topics.iter().flatten().map(|topic| {
                 let mut fetched = |partition: i32| match &topic.known {
@@ -293,16 +293,16 @@ impl Serve<ApiCore, ColdApis> for FetchOffsets {
         Self(requests): Self,
     ) -> impl Future<Output = OffsetsOfGroups> + 'static {
         cold::boxed(async move {
-            requests.into_iter().map(|ask| committed_offsets(&core, ask)).collect()
+            requests.into_iter().map(|group_call| committed_offsets(&core, group_call)).collect()
         })
     }
 }
 
 fn committed_offsets(
     core: &ApiCore,
-    ask: FetchOffsetsOfGroup,
+    group_call: FetchOffsetsOfGroup,
 ) -> Result<OffsetsOfGroup, ErrorCode> {
-    let FetchOffsetsOfGroup { shard, group, member, epoch, topics, stable_only } = ask;
+    let FetchOffsetsOfGroup { shard, group, member, epoch, topics, stable_only } = group_call;
     let host = core.coordinator.groups.host(shard)?;
     let allowed = host.with(|shard, _| shard.check_fetch(&group, member.as_deref(), epoch));
     allowed.map_err(|error| error.code())?;
@@ -328,7 +328,7 @@ fn committed_offsets(
                         tell(topic, *partition, offset)
                     }));
                 }
-                OffsetsOfGroup::Asked(fetched)
+                OffsetsOfGroup::Requested(fetched)
             }
         }
     }))

@@ -37,14 +37,14 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
                 Err(code) => Err(code),
                 Ok((key, home)) => {
                     let known = LeaderEpoch(requested.current_leader_epoch);
-                    let asked = LeaderEpoch(requested.leader_epoch);
-                    scatter.add(home.core, slot, FindEpochEnd { key, known, asked });
+                    let wanted = LeaderEpoch(requested.leader_epoch);
+                    scatter.add(home.core, slot, FindEpochEnd { key, known, wanted });
                     Ok(None)
                 }
             });
         }
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| FindEpochEnds(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| FindEpochEnds(parts.into_vec())).await {
         found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
     }
     let mut found = found.into_iter();
@@ -76,10 +76,13 @@ impl Serve<ApiCore, ColdApis> for FindEpochEnds {
     fn serve(core: Rc<ApiCore>, Self(parts): Self) -> impl Future<Output = EpochEnds> + 'static {
         cold::boxed(async move {
             let find = |part: FindEpochEnd| {
-                let access =
-                    Access { current_epoch: part.known, read_epoch: part.asked, ..Access::LEADER };
+                let access = Access {
+                    current_epoch: part.known,
+                    read_epoch: part.requested,
+                    ..Access::LEADER
+                };
                 let partition = leadership::open(&core.broker, part.key, access)?;
-                partition.confirmed_epoch_end(part.asked).map_err(|error| error.code())
+                partition.confirmed_epoch_end(part.requested).map_err(|error| error.code())
             };
             parts.into_iter().map(find).collect()
         })

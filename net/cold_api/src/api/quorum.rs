@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use replication::quorum::{Answer, Request, VoterChange, VoterEndpoint};
+use replication::quorum::{Request, Response, VoterChange, VoterEndpoint};
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -38,7 +38,7 @@ pub(super) async fn report_if_foreign(cx: &Cx, cluster_id: Option<&str>, directo
 
 /// This voter's response to a request from another voter.
 pub(super) struct VoterStatus {
-    pub(super) answer: Answer,
+    pub(super) response: Response,
     /// The error code, if it rejected the request.
     pub(super) code: ErrorCode,
     leader: KnownLeader,
@@ -46,11 +46,11 @@ pub(super) struct VoterStatus {
 
 impl VoterStatus {
     pub(super) fn leader_id(&self) -> i32 {
-        self.answer.known.leader.map_or(-1, |leader| leader.0)
+        self.response.known.leader.map_or(-1, |leader| leader.0)
     }
 
     pub(super) fn epoch(&self) -> i32 {
-        self.answer.known.epoch.0
+        self.response.known.epoch.0
     }
 
     /// The leader's id, host and port, if the response version has fields for them (`has_fields`).
@@ -81,19 +81,19 @@ pub(super) async fn known_leader(cx: &Cx) -> Option<KnownLeader> {
 }
 
 /// Passes the request to this node's replica of the metadata log.
-pub(super) async fn ask(cx: &Cx, request: Request) -> Result<VoterStatus, ErrorCode> {
-    ask_as_leader(cx, request, Vec::new()).await
+pub(super) async fn send_request(cx: &Cx, request: Request) -> Result<VoterStatus, ErrorCode> {
+    call_as_leader(cx, request, Vec::new()).await
 }
 
-/// Like `ask`, for a request in which a leader gives its endpoints.
-pub(super) async fn ask_as_leader(
+/// Like `send_request`, for a request in which a leader gives its endpoints.
+pub(super) async fn call_as_leader(
     cx: &Cx,
     request: Request,
     leader_endpoints: Vec<VoterEndpoint>,
 ) -> Result<VoterStatus, ErrorCode> {
     let listener = cx.listener().name.as_str().into();
     match cx.call(CONTROLLER, VoterRequest { request, leader_endpoints, listener }).await {
-        Ok(Some((answer, code, leader))) => Ok(VoterStatus { answer, code, leader }),
+        Ok(Some((response, code, leader))) => Ok(VoterStatus { response, code, leader }),
         // The node is starting or shutting down.
         Ok(None) | Err(_) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
     }

@@ -22,7 +22,7 @@ use crate::core::deadlines::millis;
 /// The result of processing one SASL message from the client.
 enum Step {
     /// Send a challenge; the exchange continues.
-    Ask { exchange: Exchange, message: Vec<u8> },
+    Challenge { exchange: Exchange, message: Vec<u8> },
     /// The client is authenticated.
     Done { known: Authenticated, message: Vec<u8> },
 }
@@ -72,7 +72,7 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
             let lifetime_ms = begin_session(cx, &known)?;
             Ok((message, lifetime_ms))
         }
-        Step::Ask { exchange, message } => {
+        Step::Challenge { exchange, message } => {
             let mut identity = cx.conn.identity.borrow_mut();
             identity.login.as_mut().expect("checked above").exchange = exchange;
             Ok((message, 0))

@@ -49,7 +49,7 @@ pub(super) async fn start<'a>(
         };
         results.push(((name, index), code));
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| ScrubPartitions(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| ScrubPartitions(parts.into_vec())).await {
         results[slot].1 = outcome.unwrap_or_else(|error| error.code());
     }
     results

@@ -57,7 +57,7 @@ async fn find(cx: &Cx, names: &[&str]) -> Vec<Result<ShareDescription, Failure>>
     if let Err(failure) = GroupFeature::Share.check_level(&cx.image()) {
         return vec![Err(failure); names.len()];
     }
-    let found = groups::ask(cx, names, DescribeShareGroups).await;
+    let found = groups::send_request(cx, names, DescribeShareGroups).await;
     let image = cx.image();
     let found =
         names.iter().zip(found).map(|(name, found)| match found.map_err(Failure::bare)? {

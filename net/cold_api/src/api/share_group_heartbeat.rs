@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{Answer, ShareHeartbeat};
+use coordinator::group::{Response, ShareHeartbeat};
 use wire::error_code::ErrorCode;
 use wire::msg::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
@@ -88,9 +88,9 @@ impl Serve<ApiCore, ColdApis> for ShareGroupBeat {
         cold::boxed(async move {
             let no_host = |error: NoHost| Failure::bare(error.code());
             let host = core.coordinator.groups.host(shard).map_err(no_host)?;
-            let outcome = host.ask(|shard, now, ticket| shard.share_heartbeat(now, ticket, &beat));
+            let outcome = host.call(|shard, now, ticket| shard.share_heartbeat(now, ticket, &beat));
             match outcome.await.map_err(no_host)? {
-                Answer::Heartbeat(outcome) => {
+                Response::Heartbeat(outcome) => {
                     outcome.map_err(|error| Failure::new(error.code(), error.message(&beat.group)))
                 }
                 _ => unreachable!("a heartbeat gets a heartbeat response"),

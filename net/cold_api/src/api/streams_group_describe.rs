@@ -29,7 +29,7 @@ use crate::core::Serve;
 pub(super) async fn handle(cx: &Cx, request: StreamsGroupDescribeRequest<'_>) -> Reply {
     let names = groups::distinct(request.group_ids.iter());
     let found: StreamsGroupDescriptions = match check_enabled(cx) {
-        Ok(()) => groups::ask(cx, &names, DescribeStreamsGroups).await,
+        Ok(()) => groups::send_request(cx, &names, DescribeStreamsGroups).await,
         Err(code) => names.iter().map(|_| Err(code)).collect(),
     };
     let size: usize = found.iter().flatten().flatten().map(elements).sum();

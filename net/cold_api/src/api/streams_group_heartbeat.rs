@@ -9,7 +9,7 @@ mod read;
 use std::rc::Rc;
 
 use cold::BTreeSet;
-use coordinator::group::Answer;
+use coordinator::group::Response;
 use coordinator::group::streams::{
     EndpointPartitions, StatusCode, StreamsOutcome, StreamsTopology, summary, topics_of,
 };
@@ -105,7 +105,7 @@ fn check_topics(cx: &Cx, topology: &StreamsTopology) -> Result<(), Failure> {
             "Use of Kafka internal topics {internal} in a Kafka Streams topology is prohibited."
         ));
     }
-    if let Some(illegal) = named(|topic| names::refusal(topic).is_some()) {
+    if let Some(illegal) = named(|topic| names::rejection(topic).is_some()) {
         return invalid(format!("Topic names {illegal} are not valid topic names."));
     }
     match topics.iter().all(|topic| cx.allows(Operation::Describe, ResourceKind::Topic, topic)) {
@@ -154,9 +154,9 @@ impl Serve<ApiCore, ColdApis> for StreamsGroupBeat {
             let host = core.coordinator.groups.host(shard).map_err(unserved)?;
             let group = beat.group.clone();
             let outcome =
-                host.ask(|shard, now, ticket| shard.streams_heartbeat(now, ticket, *beat)).await;
+                host.call(|shard, now, ticket| shard.streams_heartbeat(now, ticket, *beat)).await;
             match outcome.map_err(unserved)? {
-                Answer::Streams(outcome) => outcome.map_err(|rejection| {
+                Response::Streams(outcome) => outcome.map_err(|rejection| {
                     let message =
                         rejection.detail.unwrap_or_else(|| rejection.error.message(&group));
                     Failure::new(rejection.error.code(), message)

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{Answer, SyncRequest};
+use coordinator::group::{Response, SyncRequest};
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::msg::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -84,8 +84,8 @@ impl Serve<ApiCore, ColdApis> for SyncGroup {
     ) -> impl Future<Output = SyncOutcome> + 'static {
         cold::boxed(async move {
             let host = core.coordinator.groups.host(shard)?;
-            match host.ask(|shard, now, ticket| shard.sync(now, ticket, request)).await? {
-                Answer::Synced(synced) => synced.map_err(|error| error.code()),
+            match host.call(|shard, now, ticket| shard.sync(now, ticket, request)).await? {
+                Response::Synced(synced) => synced.map_err(|error| error.code()),
                 _ => unreachable!("a sync gets a sync response"),
             }
         })

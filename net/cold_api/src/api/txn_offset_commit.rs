@@ -135,7 +135,7 @@ impl Serve<ApiCore, ColdApis> for CommitTxnOffsets {
             }
             let within = TxnCommit { producer, check: check.as_ref().map(|check| check.id().0) };
             let committed =
-                host.ask(|shard, now, ticket| shard.commit_in_txn(now, ticket, &request, within));
+                host.call(|shard, now, ticket| shard.commit_in_txn(now, ticket, &request, within));
             let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
             let outcome = match select(pin!(committed), late).await {
                 Either::Left((outcome, _)) => outcome?,

@@ -9,7 +9,7 @@ use wire::msg::vote::{NodeEndpoint, PartitionResult, TopicResult, VoteRequest, V
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask, check, report_if_foreign};
+use super::quorum::{check, report_if_foreign, send_request};
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
@@ -40,7 +40,7 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
         pre_vote: requested.pre_vote,
         receiver,
     });
-    let status = match ask(cx, vote).await {
+    let status = match send_request(cx, vote).await {
         Ok(status) => status,
         Err(code) => return reject(code),
     };
@@ -49,7 +49,7 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
         error_code: status.code.into(),
         leader_id: status.leader_id(),
         leader_epoch: status.epoch(),
-        vote_granted: status.answer.vote.is_some_and(|vote| vote.granted),
+        vote_granted: status.response.vote.is_some_and(|vote| vote.granted),
     };
     let topic = TopicResult { topic_name: METADATA_TOPIC, partitions: vec![result].into() };
     cx.reply(&VoteResponse {

@@ -41,7 +41,7 @@ pub(super) async fn handle(cx: &Cx, request: WriteTxnMarkersRequest<'_>) -> Repl
             }
         }
     }
-    for (slot, outcome) in scatter.ask(cx, |parts| MarkPartitions(parts.into_vec())).await {
+    for (slot, outcome) in scatter.call(cx, |parts| MarkPartitions(parts.into_vec())).await {
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         codes[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
     }

@@ -88,7 +88,7 @@ pub type OffsetsOfGroups = Vec<Result<OffsetsOfGroup, ErrorCode>>;
 /// Offsets of one group.
 pub enum OffsetsOfGroup {
     /// The requested offsets, in request order.
-    Asked(Vec<OffsetTold>),
+    Requested(Vec<OffsetTold>),
     /// All offsets, sorted by topic and partition.
     All(Vec<(String, i32, OffsetTold)>),
 }

@@ -38,7 +38,7 @@ pub struct FindEpochEnd {
     /// The leader epoch that the client knows; −1 for none.
     pub known: LeaderEpoch,
     /// The epoch whose end offset is requested.
-    pub asked: LeaderEpoch,
+    pub requested: LeaderEpoch,
 }
 
 /// The end offset of each epoch, in request order; `None` if it is unknown.

@@ -16,7 +16,7 @@ use replication::controller::quotas::QuotaAltered;
 use replication::controller::reassign::{Ongoing, ReassignOutcome};
 use replication::controller::restore::RestoreStep;
 use replication::controller::tokens::TokenMade;
-use replication::controller::{Refusal, TooLarge};
+use replication::controller::{Rejection, TooLarge};
 use replication::quorum::QuorumDescription;
 use wire::error_code::ErrorCode;
 use wire::msg::restore_metadata::RestoreMetadataRequest;
@@ -41,7 +41,7 @@ pub enum ProposeError {
     Defect,
     /// The controller on another node rejected the request.
     #[error("{}", .0.message())]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The controller on another node could not be reached.
     #[error("the controller cannot be reached: {0}")]
     Unreachable(String),
@@ -53,24 +53,24 @@ pub type PartitionsCreated = Decided<Vec<GrowOutcome>>;
 pub type ConfigsAltered = Decided<Vec<AlterOutcome>>;
 pub type CredentialsAltered = Decided<Vec<CredentialOutcome>>;
 pub type QuotasAltered = Decided<Vec<QuotaAltered>>;
-pub type TokenCreated = Decided<Result<TokenMade, Refusal>>;
+pub type TokenCreated = Decided<Result<TokenMade, Rejection>>;
 /// The token's expiry, in Unix milliseconds.
-pub type TokenChanged = Decided<Result<i64, Refusal>>;
+pub type TokenChanged = Decided<Result<i64, Rejection>>;
 pub type AclsCreated = Decided<Vec<AclCreated>>;
 pub type AclsDeleted = Decided<Vec<acls::AclsDeleted>>;
-pub type Accepted = Decided<Result<(), Refusal>>;
+pub type Accepted = Decided<Result<(), Rejection>>;
 pub type LeadersElected = Decided<Vec<ElectionOutcome>>;
 pub type ReassignmentsAltered = Decided<Vec<ReassignOutcome>>;
 pub type Reassignments = Decided<Vec<Ongoing>>;
 pub type Quorum = Decided<QuorumDescription>;
 /// The broker epoch of the registration.
-pub type Registered = Decided<Result<i64, Refusal>>;
-pub type HeartbeatTaken = Decided<Result<HeartbeatReply, Refusal>>;
-pub type IsrsAltered = Decided<Result<Vec<AlterIsrOutcome>, Refusal>>;
-pub type DirectoriesAssigned = Decided<Result<Vec<AssignOutcome>, Refusal>>;
-pub type ProducerIds = Decided<Result<ProducerIdBlock, Refusal>>;
+pub type Registered = Decided<Result<i64, Rejection>>;
+pub type HeartbeatTaken = Decided<Result<HeartbeatReply, Rejection>>;
+pub type IsrsAltered = Decided<Result<Vec<AlterIsrOutcome>, Rejection>>;
+pub type DirectoriesAssigned = Decided<Result<Vec<AssignOutcome>, Rejection>>;
+pub type ProducerIds = Decided<Result<ProducerIdBlock, Rejection>>;
 /// The settings that were left out.
-pub type MetadataRestored = Decided<Result<Vec<String>, Refusal>>;
+pub type MetadataRestored = Decided<Result<Vec<String>, Rejection>>;
 
 /// One step of a restore from the object store.
 pub struct RestoreMetadata(pub Box<RestoreMetadataRequest>);

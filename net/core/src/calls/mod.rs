@@ -103,17 +103,17 @@ pub type Parts<T> = SmallVec<[T; 1]>;
 /// A request from one core to another.
 pub trait Call: Sized + 'static {
     /// The type of the response.
-    type Answer: 'static;
+    type Response: 'static;
     /// Whether serving is cancelled when the caller drops its future. Only for calls that do nothing but
     /// wait.
     const CANCELLABLE: bool;
 
     fn into_request(self) -> Request;
     /// Extracts the response; `None` if the reply belongs to another type of call.
-    fn answer(reply: Reply) -> Option<Self::Answer>;
+    fn response(reply: Reply) -> Option<Self::Response>;
 }
 
-/// Hands the table of all calls to another macro: `Call -> Answer;`, and `cancellable` where the
+/// Hands the table of all calls to another macro: `Call -> Response;`, and `cancellable` where the
 /// call only waits.
 ///
 /// Records pass through the hot calls, which are served without an allocation. The others return
@@ -251,7 +251,7 @@ macro_rules! declare {
     (hot { $($hot:tt)* } cold { $($cold:tt)* }) => {
         declare! { $($hot)* $($cold)* }
     };
-    ($($call:ident -> $answer:ty $(, $cancellable:ident)?;)*) => {
+    ($($call:ident -> $response:ty $(, $cancellable:ident)?;)*) => {
         /// A call on its way to another core.
         pub enum Request {
             $($call($call),)*
@@ -259,20 +259,20 @@ macro_rules! declare {
 
         /// The response to a call, on its way back.
         pub enum Reply {
-            $($call($answer),)*
+            $($call($response),)*
         }
 
         $(impl Call for $call {
-            type Answer = $answer;
+            type Response = $response;
             const CANCELLABLE: bool = declare!(@flag $($cancellable)?);
 
             fn into_request(self) -> Request {
                 Request::$call(self)
             }
 
-            fn answer(reply: Reply) -> Option<$answer> {
+            fn response(reply: Reply) -> Option<$response> {
                 match reply {
-                    Reply::$call(answer) => Some(answer),
+                    Reply::$call(response) => Some(response),
                     _ => None,
                 }
             }

@@ -9,7 +9,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::EpochEnd;
 use replication::controller::admit::Applicant;
 use replication::quorum::{
-    Answer, Known, ReplicaKey, Request, SnapshotId, VoterChange, VoterEndpoint,
+    Known, ReplicaKey, Request, Response, SnapshotId, VoterChange, VoterEndpoint,
 };
 use smallvec::SmallVec;
 use wire::error_code::ErrorCode;
@@ -134,4 +134,4 @@ pub struct VoterRequest {
 
 /// This voter's response, its error code, and the known leader. `None` while the node starts or
 /// stops, or if its vote cannot be written.
-pub type VoterResponse = Option<(Answer, ErrorCode, KnownLeader)>;
+pub type VoterResponse = Option<(Response, ErrorCode, KnownLeader)>;

@@ -44,7 +44,7 @@ pub enum CloseReason {
     Nobody(String),
     /// A request was rejected by closing the connection.
     #[error("{0}")]
-    Refused(#[from] RequestError),
+    Rejected(#[from] RequestError),
     /// A handler panicked.
     #[error("a handler panicked: {0}")]
     Panicked(String),
@@ -82,7 +82,7 @@ impl CloseReason {
             | Self::SlowLogin(_)
             | Self::Nobody(_)
             | Self::Adoption(_)
-            | Self::Refused(_) => Severity::Notable,
+            | Self::Rejected(_) => Severity::Notable,
             Self::Panicked(_) => Severity::Defect,
         }
     }

@@ -384,9 +384,9 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                 Some(Reply::Last(response, error)) => {
                     bytes += response.len();
                     responses.push(response);
-                    close = Some(CloseReason::Refused(error));
+                    close = Some(CloseReason::Rejected(error));
                 }
-                Some(Reply::Close(error)) => close = Some(CloseReason::Refused(error)),
+                Some(Reply::Close(error)) => close = Some(CloseReason::Rejected(error)),
                 Some(Reply::Panicked(message)) => {
                     self.core.rt.report_violation(&message);
                     close = Some(CloseReason::Panicked(message));

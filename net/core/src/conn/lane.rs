@@ -213,7 +213,7 @@ mod tests {
         lane.push(Order::Pipelined, at_once);
         assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Ordered));
         assert!(poll(&mut lane).is_ready());
-        assert!(!lane.admits(Order::Ordered), "its answer is not sent yet");
+        assert!(!lane.admits(Order::Ordered), "its response is not sent yet");
         drop(lane.pop());
         lane.push(Order::Ordered, at_once);
         assert!(!lane.admits(Order::Pipelined));
@@ -231,7 +231,7 @@ mod tests {
         lane.push(Order::Pipelined, || when(&gate));
         gate.set(true);
         assert!(poll(&mut lane).is_ready());
-        assert!(!lane.admits(Order::Serial), "its answer is not sent yet");
+        assert!(!lane.admits(Order::Serial), "its response is not sent yet");
         drop(lane.pop());
         assert!(lane.admits(Order::Serial));
     }

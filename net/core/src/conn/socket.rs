@@ -57,7 +57,7 @@ pub enum NoTls {
     )]
     Untrusted(AlertDescription),
     #[error("failed the TLS handshake: {}", security::tls::explain(.0))]
-    Refused(Error),
+    Rejected(Error),
     #[error("had an I/O error during the TLS handshake: {0}")]
     Broken(#[from] io::Error),
 }
@@ -162,7 +162,7 @@ impl Secured {
         buffer: TlsBuffer,
     ) -> Result<Self, NoTls> {
         let secured =
-            Self::new(stream, TlsSession::server(config).map_err(NoTls::Refused)?, buffer);
+            Self::new(stream, TlsSession::server(config).map_err(NoTls::Rejected)?, buffer);
         let check = |first: &[u8]| match first {
             [0, ..] => Err(NoTls::Plaintext(protocol)),
             head if head.starts_with(b"GET ") => Err(NoTls::Http),
@@ -212,7 +212,7 @@ impl Secured {
             self.send_records(output).await?;
             match self.session.borrow().pending.failure.clone() {
                 Some(Error::AlertReceived(alert)) => return Err(NoTls::Untrusted(alert)),
-                Some(error) => return Err(NoTls::Refused(error)),
+                Some(error) => return Err(NoTls::Rejected(error)),
                 None => {}
             }
             if !self.session.borrow().state().is_handshaking() {

@@ -29,7 +29,7 @@ impl Requests {
 
     /// Counts a served request of the API at this index.
     #[inline]
-    pub fn answered(&self, index: usize, took: Duration) {
+    pub fn on_response(&self, index: usize, took: Duration) {
         let metrics = &self.by_api[index];
         metrics.requests.inc();
         metrics.request_time.record(took);

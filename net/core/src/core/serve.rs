@@ -28,7 +28,7 @@ pub trait Serve<F, By = ()>: Call {
     /// Does the work, on the core that received the call.
     ///
     /// A cold call returns [`cold::boxed`], or every crate that sends it would compile the work again.
-    fn serve(core: Rc<F>, call: Self) -> impl Future<Output = Self::Answer> + 'static;
+    fn serve(core: Rc<F>, call: Self) -> impl Future<Output = Self::Response> + 'static;
 }
 
 /// The state of one layer (a folder such as `broker`) on a core. It can send the calls that this layer
@@ -40,12 +40,12 @@ pub trait Floor: Deref<Target = Rc<Core>> + Sized + 'static {
         self: &Rc<Self>,
         to: CoreId,
         call: C,
-    ) -> impl Future<Output = Result<C::Answer, CallError>> + 'static + use<Self, C, By> {
+    ) -> impl Future<Output = Result<C::Response, CallError>> + 'static + use<Self, C, By> {
         if to == self.id() {
             return Either::Left(C::serve(Rc::clone(self), call).map(Ok));
         }
-        let pending = mesh::ask::<Core>(self, to, call.into_request(), C::CANCELLABLE);
-        let in_kind = |reply| C::answer(reply).expect("a reply has the type of its call");
+        let pending = mesh::call::<Core>(self, to, call.into_request(), C::CANCELLABLE);
+        let in_kind = |reply| C::response(reply).expect("a reply has the type of its call");
         Either::Right(pending.map(move |reply| reply.map(in_kind)))
     }
 }

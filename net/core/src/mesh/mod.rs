@@ -301,7 +301,7 @@ async fn flush<H: Host>(host: Rc<H>, to: CoreId) {
 /// Sends a request to another core. The message is sent before the first poll, so requests are
 /// served in the order in which they are made. A `cancellable` request is cancelled when its future
 /// is dropped; use that only for requests that do nothing but wait.
-pub fn ask<H: Host>(
+pub fn call<H: Host>(
     host: &Rc<H>,
     to: CoreId,
     request: H::Request,

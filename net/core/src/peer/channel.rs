@@ -210,7 +210,7 @@ impl Channel {
     /// # Errors
     /// Any error makes the connection unusable, except that the request cannot be encoded for the
     /// other node.
-    pub async fn ask<'q, Q: Message<'q>>(
+    pub async fn call<'q, Q: Message<'q>>(
         &self,
         request: &Q,
         timeout: Duration,

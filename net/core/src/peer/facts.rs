@@ -36,10 +36,10 @@ impl PeerCore {
             ..DescribeFactsRequest::default()
         };
         let facts: DescribeFactsResponse =
-            match self.brokers.ask(&endpoint, &request, timeout).await {
+            match self.brokers.call(&endpoint, &request, timeout).await {
                 Err(PeerError::Protocol { error: ClientError::NotServed(_), .. }) => {
                     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-                    let response = self.brokers.ask(&endpoint, &request, timeout).await?;
+                    let response = self.brokers.call(&endpoint, &request, timeout).await?;
                     DescribeFactsResponse::from_log_dirs(broker.0, &response.read()?)
                 }
                 response => response?.read()?,

@@ -60,7 +60,7 @@ impl Channel {
                 Ok((Exchange::Kerberos(initiator), next))
             }
             (mut exchange, _) => {
-                let next = exchange.answer(response).map_err(|error| error.to_string())?;
+                let next = exchange.respond(response).map_err(|error| error.to_string())?;
                 Ok((exchange, next))
             }
         }

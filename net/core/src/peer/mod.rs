@@ -73,7 +73,7 @@ impl Peers {
     ///
     /// # Errors
     /// If no response arrives. The request may still have been carried out.
-    pub async fn ask<'q, Q: Message<'q>>(
+    pub async fn call<'q, Q: Message<'q>>(
         &self,
         endpoint: &Endpoint,
         request: &Q,
@@ -81,7 +81,7 @@ impl Peers {
     ) -> Result<PeerResponse, PeerError> {
         let deadline = self.rt.now() + timeout;
         let lent = self.take(endpoint, deadline).await?;
-        let response = lent.channel.ask(request, until(&self.rt, deadline)).await;
+        let response = lent.channel.call(request, until(&self.rt, deadline)).await;
         match &response {
             Ok(_) => lent.give_back(),
             // The peer's process may have exited, so drop its idle connections too.

@@ -136,10 +136,10 @@ impl Leaders<'_> {
             ListOffsetsRequest { replica_id, topics: topics.collect(), ..Default::default() };
         let mut listed = Vec::new();
         let Some(endpoint) = self.core.broker_endpoint(leader) else { return listed };
-        let mut outcome = self.peers.ask(&endpoint, &request, self.timeout).await;
+        let mut outcome = self.peers.call(&endpoint, &request, self.timeout).await;
         // The leader may have restarted since the connection was opened.
         if matches!(outcome, Err(PeerError::Closed { .. })) {
-            outcome = self.peers.ask(&endpoint, &request, self.timeout).await;
+            outcome = self.peers.call(&endpoint, &request, self.timeout).await;
         }
         if let Ok(frame) = outcome
             && let Ok(response) = frame.read::<ListOffsetsResponse<'_>>()

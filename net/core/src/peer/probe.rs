@@ -74,7 +74,7 @@ impl PeerCore {
             client_software_version: env!("CARGO_PKG_VERSION"),
             ..Default::default()
         };
-        self.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
+        self.brokers.call(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
     }
 
     /// A broker's epoch, if it is registered and unfenced.

@@ -135,7 +135,7 @@ async fn update_voter(
             max_supported_version: own.kraft_version.max,
         },
     };
-    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    let response = replica.core.peers.controllers.call(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(response.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
 }
 
@@ -150,7 +150,7 @@ async fn remove(
         voter_id: former.id.0,
         voter_directory_id: former.directory,
     };
-    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    let response = replica.core.peers.controllers.call(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(response.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
 }
 
@@ -168,7 +168,7 @@ async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode,
         // voter, and this node is waiting for the response.
         ack_when_committed: false,
     };
-    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    let response = replica.core.peers.controllers.call(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(response.read::<AddRaftVoterResponse<'_>>()?.error_code))
 }
 

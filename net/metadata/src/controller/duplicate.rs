@@ -70,7 +70,7 @@ impl Starting<'_> {
         let request = DescribeFactsRequest { sections, topics, ..Default::default() };
         let channel = self.peers.open(address, TIMEOUT).await.ok()?;
         let facts: DescribeFactsResponse =
-            channel.ask(&request, TIMEOUT).await.ok()?.read().ok()?;
+            channel.call(&request, TIMEOUT).await.ok()?.read().ok()?;
         (ErrorCode(facts.error_code) == ErrorCode::NONE && facts.node.cluster_id == self.cluster_id)
             .then_some(facts)
     }

@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use engine::ids::CoreId;
-use replication::controller::Refusal;
+use replication::controller::Rejection;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::directories::{AssignDirectories, AssignOutcome};
 use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
@@ -31,12 +31,12 @@ impl<'a> ControllerLink<'a> {
 
     /// Registers this broker, and returns its broker epoch.
     pub async fn register(&self, request: RegisterBroker) -> Result<i64, Failure> {
-        self.ask(request).await
+        self.call(request).await
     }
 
     /// Sends a heartbeat. The response says whether the broker is fenced or may shut down.
     pub async fn heartbeat(&self, beat: Heartbeat) -> Result<HeartbeatReply, Failure> {
-        self.ask(beat).await
+        self.call(beat).await
     }
 
     /// Requests ISR changes for partitions that this broker leads.
@@ -44,7 +44,7 @@ impl<'a> ControllerLink<'a> {
         &self,
         request: AlterPartition,
     ) -> Result<Vec<AlterIsrOutcome>, Failure> {
-        self.ask(request).await
+        self.call(request).await
     }
 
     /// Reports which log directories hold this broker's replicas.
@@ -52,28 +52,28 @@ impl<'a> ControllerLink<'a> {
         &self,
         request: AssignDirectories,
     ) -> Result<Vec<AssignOutcome>, Failure> {
-        self.ask(request).await
+        self.call(request).await
     }
 
     /// Requests a block of producer ids for this broker.
     pub(crate) async fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, Failure> {
         let broker = self.0.node.id;
         let epoch = self.0.image().brokers().get(broker).map_or(-1, |known| known.epoch);
-        self.ask(AllocateProducerIds { broker, epoch }).await
+        self.call(AllocateProducerIds { broker, epoch }).await
     }
 
     /// Passes a client's request to the controller. A change returns once it is committed and every
     /// core of this node has applied it.
     pub async fn forward<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<ControllerCore, Answer = Decided<T>>,
+        C: Serve<ControllerCore, Response = Decided<T>>,
     {
         decide_locally(self.0, request).await
     }
 
-    async fn ask<C, T>(&self, request: C) -> Result<T, Failure>
+    async fn call<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<ControllerCore, Answer = Decided<Result<T, Refusal>>>,
+        C: Serve<ControllerCore, Response = Decided<Result<T, Rejection>>>,
     {
         self.forward(request).await?.map_err(Failure::from)
     }
@@ -82,7 +82,7 @@ impl<'a> ControllerLink<'a> {
 /// Sends a request to this node's own controller, which decides it if it is active.
 pub async fn decide_locally<C, T>(core: &Rc<ControllerCore>, request: C) -> Result<T, Failure>
 where
-    C: Serve<ControllerCore, Answer = Decided<T>>,
+    C: Serve<ControllerCore, Response = Decided<T>>,
 {
     match core.call(CONTROLLER, request).await {
         Ok(Ok(outcome)) => Ok(outcome),

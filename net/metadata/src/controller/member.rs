@@ -62,7 +62,7 @@ pub async fn send_request(
     if !channel.versions().serves(ApiKey::JoinCluster) {
         return Ok(None);
     }
-    let frame = channel.ask(request, TIMEOUT).await?;
+    let frame = channel.call(request, TIMEOUT).await?;
     let response = frame.read::<JoinClusterResponse<'_>>()?;
     let outcome = match (ErrorCode(response.error_code), response.error_message) {
         (ErrorCode::NONE, _) => Ok(BrokerId(response.node_id)),

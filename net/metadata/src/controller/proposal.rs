@@ -17,7 +17,7 @@ type Decide = Box<dyn FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<()>>;
 pub(crate) struct Job {
     decide: Decide,
     finish: Finish,
-    answer: RespondWhen,
+    response: RespondWhen,
 }
 
 /// When the caller of a change gets its response.
@@ -49,7 +49,7 @@ impl ActiveController {
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
-        self.ask(RespondWhen::Published, decide).await
+        self.call(RespondWhen::Published, decide).await
     }
 
     /// Queues a change, and returns once it is committed, without waiting for the cores to apply
@@ -58,7 +58,7 @@ impl ActiveController {
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
-        self.ask(RespondWhen::Committed, decide).await
+        self.call(RespondWhen::Committed, decide).await
     }
 
     /// Reads the controller's state, and returns the result once all of that state is committed.
@@ -75,9 +75,9 @@ impl ActiveController {
         self.replica.await_commit(proposal).await.map(|()| seen)
     }
 
-    async fn ask<T: 'static>(
+    async fn call<T: 'static>(
         &self,
-        answer: RespondWhen,
+        response: RespondWhen,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
         let (done, completion) = flume::bounded(1);
@@ -93,7 +93,7 @@ impl ActiveController {
         });
         let gone = |_| ProposeError::NotController;
         let queue = self.queue.0.borrow().clone().ok_or(ProposeError::NotController)?;
-        queue.send_async(Job { decide, finish, answer }).await.map_err(gone)?;
+        queue.send_async(Job { decide, finish, response }).await.map_err(gone)?;
         drop(queue);
         // If an earlier job of the same round fails, this job is dropped without a decision.
         completion.recv_async().await.map_err(|_| ProposeError::NotController)?
@@ -110,7 +110,7 @@ impl ActiveController {
         let _turn = self.writing.lock().await;
         let mut waiting = Vec::new();
         let mut failure = None;
-        for Job { decide, finish, answer } in jobs {
+        for Job { decide, finish, response } in jobs {
             let Some(before) = self.state.borrow().as_ref().map(Controller::mark) else {
                 break;
             };
@@ -125,7 +125,7 @@ impl ActiveController {
                 }
             };
             match self.replica.append(self.epoch, decided).await {
-                Ok(proposal) => waiting.push((proposal, answer, finish)),
+                Ok(proposal) => waiting.push((proposal, response, finish)),
                 Err(error @ ProposeError::TooLarge(_)) => {
                     if let Some(controller) = &mut *self.state.borrow_mut() {
                         controller.return_to(before);
@@ -144,7 +144,7 @@ impl ActiveController {
             Ok(all) => self.replica.commit(all).await,
             Err(error) => Err(error),
         };
-        self.answer(waiting, &committed);
+        self.respond(waiting, &committed);
         match committed.err().map(|error| error.to_string()).or(failure) {
             Some(reason) if self.replica.is_alone() => self.restart(&reason).await,
             Some(reason) => self.resign_leadership(&reason).await,
@@ -163,14 +163,14 @@ impl ActiveController {
         }
     }
 
-    fn answer(
+    fn respond(
         &self,
         waiting: Vec<(Proposal, RespondWhen, Finish)>,
         round: &Result<(), ProposeError>,
     ) {
         let mut published = Vec::new();
-        for (proposal, answer, finish) in waiting {
-            match (self.replica.is_committed(proposal), answer, round) {
+        for (proposal, response, finish) in waiting {
+            match (self.replica.is_committed(proposal), response, round) {
                 (true, RespondWhen::Committed, _) => finish(Ok(())),
                 (true, RespondWhen::Published, _) => published.push(finish),
                 (false, _, Err(error)) if self.replica.is_alone() => finish(Err(error.clone())),

@@ -72,7 +72,7 @@ async fn register(
         listeners: listeners.collect(),
         features: features.collect(),
     };
-    let response = replica.core.peers.controllers.ask(&endpoint, &request, TIMEOUT).await?;
+    let response = replica.core.peers.controllers.call(&endpoint, &request, TIMEOUT).await?;
     let response = response.read::<ControllerRegistrationResponse<'_>>()?;
     Ok(ErrorCode(response.error_code))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
-use replication::controller::Refusal;
+use replication::controller::Rejection;
 use replication::controller::acls::{CreateAcls, DeleteAcls};
 use replication::controller::activate::RegisterController;
 use replication::controller::brokers::RegisterBroker;
@@ -62,7 +62,8 @@ use crate::peer::{PeerError, PeerResponse, Peers};
 pub(super) trait RemoteCall: Call {
     /// Sends the request to the remote controller; runs on core 0. Returns
     /// [`ProposeError::NotController`] if this node becomes the active controller.
-    fn ask(core: &Rc<ControllerCore>, call: &Self) -> impl Future<Output = Self::Answer>;
+    fn send_request(core: &Rc<ControllerCore>, call: &Self)
+    -> impl Future<Output = Self::Response>;
 }
 
 /// Timeouts for a controller request: for each attempt, and for all attempts together.
@@ -101,13 +102,13 @@ pub(super) async fn exchange<'q, Q: Message<'q>, T>(
         let why = match controller {
             None => "no active controller is known".to_owned(),
             Some(endpoint) => {
-                let frame = peers.ask(&endpoint, request, timeouts.each).await;
+                let frame = peers.call(&endpoint, request, timeouts.each).await;
                 match frame.and_then(|frame| read(&frame)) {
                     Ok((code, response)) if code == ErrorCode::NONE.0 => return Ok(response),
                     Ok((code, _)) if code == ErrorCode::NOT_CONTROLLER.0 => {
                         format!("{endpoint} is not the active controller any more")
                     }
-                    Ok((code, _)) => return Err(ProposeError::Refused(ErrorCode(code))),
+                    Ok((code, _)) => return Err(ProposeError::Rejected(ErrorCode(code))),
                     Err(error) => error.to_string(),
                 }
             }
@@ -120,7 +121,7 @@ pub(super) async fn exchange<'q, Q: Message<'q>, T>(
 }
 
 impl RemoteCall for RegisterBroker {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> Registered {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> Registered {
         let listeners = call.endpoints.iter().map(|endpoint| Listener {
             name: &endpoint.name,
             host: &endpoint.host,
@@ -152,7 +153,7 @@ impl RemoteCall for RegisterBroker {
 }
 
 impl RemoteCall for Heartbeat {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> HeartbeatTaken {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> HeartbeatTaken {
         let request = BrokerHeartbeatRequest {
             broker_id: call.broker.0,
             broker_epoch: call.epoch,
@@ -188,7 +189,7 @@ fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
 }
 
 impl RemoteCall for AlterPartition {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
         let mut topics: BTreeMap<TopicId, Vec<alter_partition::PartitionData<'_>>> =
             BTreeMap::new();
         for change in &call.partitions {
@@ -259,7 +260,7 @@ fn outcome(
 }
 
 impl RemoteCall for AssignDirectories {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> DirectoriesAssigned {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> DirectoriesAssigned {
         let mut sorted: BTreeMap<_, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
         for (topic, partition, dir) in &call.assignments {
             let part = PartitionData { partition_index: partition.0 };
@@ -300,7 +301,7 @@ impl RemoteCall for AssignDirectories {
 }
 
 impl RemoteCall for AllocateProducerIds {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
         let request =
             AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
         let read = |frame: &PeerResponse| {
@@ -315,7 +316,7 @@ impl RemoteCall for AllocateProducerIds {
 /// For topics that the broker creates itself: auto-created topics and the coordinators' internal
 /// topics.
 impl RemoteCall for CreateTopics {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
         let request = CreateTopicsRequest {
             topics: call.topics.iter().map(new_topic).collect(),
             validate_only: call.validate_only,
@@ -373,14 +374,14 @@ fn new_topic(topic: &NewTopic) -> CreatableTopic<'_> {
 }
 
 impl RemoteCall for RestoreMetadata {
-    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> MetadataRestored {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> MetadataRestored {
         let read = |frame: &PeerResponse| {
             let response = frame.read::<RestoreMetadataResponse>()?;
             Ok(match (ErrorCode(response.error_code), response.error_message) {
                 (ErrorCode::NONE | ErrorCode::NOT_CONTROLLER, _) | (_, None) => {
                     (response.error_code, Ok(response.rejections))
                 }
-                (code, message) => (0, Err(Refusal { message, ..rejection_of(code) })),
+                (code, message) => (0, Err(Rejection { message, ..rejection_of(code) })),
             })
         };
         exchange(core, &core.peers.controllers, LONG, &*call.0, read).await
@@ -409,7 +410,7 @@ impl Serve<ControllerCore> for Forward {
 macro_rules! forwarded {
     ($($request:ty),*) => {
         $(impl RemoteCall for $request {
-            async fn ask(_: &Rc<ControllerCore>, _: &Self) -> <Self as Call>::Answer {
+            async fn send_request(_: &Rc<ControllerCore>, _: &Self) -> <Self as Call>::Response {
                 Err(ProposeError::NotController)
             }
         })*

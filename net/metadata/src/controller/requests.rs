@@ -32,18 +32,18 @@ use crate::calls::metadata::{
 use crate::calls::quorum::{GetQuorumLeader, Leader};
 use crate::core::Serve;
 
-/// Declares how changes are decided: `Request => Answer = |controller, turn, request| decision`.
+/// Declares how changes are decided: `Request => Response = |controller, turn, request| decision`.
 /// `propose` returns once every core has applied the change, `propose_only` once it is committed.
 macro_rules! decided {
-    ($propose:ident: $($request:ty => $answer:ty = |$controller:ident, $turn:ident, $ask:ident| $decide:expr;)*) => {
+    ($propose:ident: $($request:ty => $response:ty = |$controller:ident, $turn:ident, $send_request:ident| $decide:expr;)*) => {
         $(impl Serve<ControllerCore> for $request {
-            fn serve(core: Rc<ControllerCore>, $ask: Self) -> impl Future<Output = $answer> + 'static {
+            fn serve(core: Rc<ControllerCore>, $send_request: Self) -> impl Future<Output = $response> + 'static {
                 cold::boxed(async move {
                     loop {
                         if let Some(active) = active_controller(&core) {
                             return active.$propose(move |$controller, $turn| $decide).await;
                         }
-                        match RemoteCall::ask(&core, &$ask).await {
+                        match RemoteCall::send_request(&core, &$send_request).await {
                             // This node became the active controller meanwhile.
                             Err(ProposeError::NotController) if active_controller(&core).is_some() => {}
                             outcome => return outcome,

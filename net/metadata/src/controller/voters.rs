@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use replication::controller::notes::{Note, SET};
 use replication::image::LevelRange;
-use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRefusal};
+use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRejection};
 use wire::error_code::ErrorCode;
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 
@@ -152,7 +152,7 @@ impl ActiveController {
             client_software_version: env!("CARGO_PKG_VERSION"),
             ..Default::default()
         };
-        let response = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
+        let response = self.core.peers.controllers.call(endpoint, &request, TIMEOUT).await?;
         let response = response.read::<ApiVersionsResponse<'_>>()?;
         let known = response.supported_features.iter().find(|it| it.name == "kraft.version");
         // A node that does not list the feature supports only level 0.
@@ -164,14 +164,14 @@ impl ActiveController {
 }
 
 /// Maps a rejected voter change to Kafka's error code.
-pub(crate) fn to_failure(rejection: VoterRefusal) -> Failure {
+pub(crate) fn to_failure(rejection: VoterRejection) -> Failure {
     let code = match rejection {
-        VoterRefusal::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        VoterRefusal::Busy | VoterRefusal::Behind => ErrorCode::REQUEST_TIMED_OUT,
-        VoterRefusal::StaticVoters => ErrorCode::UNSUPPORTED_VERSION,
-        VoterRefusal::Duplicate => ErrorCode::DUPLICATE_VOTER,
-        VoterRefusal::NotFound => ErrorCode::VOTER_NOT_FOUND,
-        VoterRefusal::Silent(_) => ErrorCode::INVALID_UPDATE_VERSION,
+        VoterRejection::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        VoterRejection::Busy | VoterRejection::Behind => ErrorCode::REQUEST_TIMED_OUT,
+        VoterRejection::StaticVoters => ErrorCode::UNSUPPORTED_VERSION,
+        VoterRejection::Duplicate => ErrorCode::DUPLICATE_VOTER,
+        VoterRejection::NotFound => ErrorCode::VOTER_NOT_FOUND,
+        VoterRejection::Silent(_) => ErrorCode::INVALID_UPDATE_VERSION,
         _ => ErrorCode::INVALID_REQUEST,
     };
     Failure::new(code, rejection.to_string())

@@ -109,7 +109,7 @@ impl MetadataReplica {
             client_software_version: env!("CARGO_PKG_VERSION"),
             ..Default::default()
         };
-        let response = peers.ask(&endpoint, &request, PROBE_TIMEOUT).await;
+        let response = peers.call(&endpoint, &request, PROBE_TIMEOUT).await;
         response.map(drop).map_err(Some)
     }
 

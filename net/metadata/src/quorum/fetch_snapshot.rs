@@ -105,10 +105,10 @@ impl MetadataReplica {
                 max_bytes: config.controller_quorum_fetch_snapshot_max_bytes as i32,
                 topics: vec![topic].into(),
             };
-            let frame = channel.ask(&request, timeout).await?;
+            let frame = channel.call(&request, timeout).await?;
             let response = frame.read::<FetchSnapshotResponse<'_>>()?;
             let rejected =
-                |code| FollowError::Refused { endpoint: channel.endpoint().clone(), code };
+                |code| FollowError::Rejected { endpoint: channel.endpoint().clone(), code };
             let part = response.topics.first().and_then(|topic| topic.partitions.first());
             let part = part.ok_or_else(|| rejected(ErrorCode(response.error_code)))?;
             let error = match response.error_code {
@@ -122,7 +122,7 @@ impl MetadataReplica {
             }
             bytes.extend_from_slice(piece);
             // The leader is alive, so a long download must not lead to an election.
-            let responded = Event::FetchAnswered { leader, epoch, high_watermark: Offset::ZERO };
+            let responded = Event::FetchResponded { leader, epoch, high_watermark: Offset::ZERO };
             self.handle_event(responded).await.map_err(FollowError::Defect)?;
             if bytes.len() >= size {
                 return Ok(bytes);

@@ -74,7 +74,7 @@ pub(super) enum FollowError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("{endpoint} responded with {}{}", .code.name(), remedy(*.code))]
-    Refused { endpoint: Endpoint, code: ErrorCode },
+    Rejected { endpoint: Endpoint, code: ErrorCode },
     #[error("{endpoint} knows no leader")]
     NoLeader { endpoint: Endpoint },
     #[error("no controller is configured")]
@@ -118,7 +118,7 @@ impl FollowError {
         matches!(
             self,
             Self::NoLeader { .. }
-                | Self::Refused {
+                | Self::Rejected {
                     code: ErrorCode::BROKER_NOT_AVAILABLE
                         | ErrorCode::UNKNOWN_LEADER_EPOCH
                         | ErrorCode::FENCED_LEADER_EPOCH,
@@ -421,7 +421,7 @@ impl Follower {
         let timeout = millis(node.config.controller_quorum_request_timeout_ms + i64::from(WAIT_MS));
         // Do not wait for a response from a former leader.
         let known = replica.quorum.borrow().known();
-        let Some(frame) = replica.unless_moved(known, channel.ask(&request, timeout)).await else {
+        let Some(frame) = replica.unless_moved(known, channel.call(&request, timeout)).await else {
             self.channel = None;
             return Ok(Round::News);
         };
@@ -507,7 +507,7 @@ impl Follower {
         frame: PeerResponse,
     ) -> Result<Round, FollowError> {
         let endpoint = channel.endpoint();
-        let rejected = |code| FollowError::Refused { endpoint: endpoint.clone(), code };
+        let rejected = |code| FollowError::Rejected { endpoint: endpoint.clone(), code };
         let replica = &self.replica;
         let response = frame.read::<FetchResponse<'_>>()?;
         match ErrorCode(response.error_code) {
@@ -580,7 +580,7 @@ impl Follower {
         part: &PartitionData<'_>,
     ) -> Result<(), FollowError> {
         let partition = self.replica.log.partition();
-        let (leaves, snapshot) = (&part.diverging_epoch, &part.snapshot_id);
+        let (diverging, snapshot) = (&part.diverging_epoch, &part.snapshot_id);
         if snapshot.end_offset >= 0 {
             let id = replication::quorum::SnapshotId {
                 end: Offset(snapshot.end_offset),
@@ -592,10 +592,10 @@ impl Follower {
         if !self.replica.follows(leader, epoch) {
             return Ok(());
         }
-        if leaves.epoch >= 0 {
-            let leaves =
-                EpochEnd { epoch: LeaderEpoch(leaves.epoch), end: Offset(leaves.end_offset) };
-            return self.replica.truncate(channel.endpoint(), epoch, leaves).await;
+        if diverging.epoch >= 0 {
+            let diverging =
+                EpochEnd { epoch: LeaderEpoch(diverging.epoch), end: Offset(diverging.end_offset) };
+            return self.replica.truncate(channel.endpoint(), epoch, diverging).await;
         }
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
         let (whole, control) = scan_batches(records, self.replica.log.end(), epoch)?;
@@ -618,7 +618,7 @@ impl Follower {
             self.replica.record_synced().await;
         }
         self.replica
-            .handle_event_locked(Event::FetchAnswered { leader, epoch, high_watermark })
+            .handle_event_locked(Event::FetchResponded { leader, epoch, high_watermark })
             .await?;
         self.replica.follower_state.committed.set(part.high_watermark);
         self.replica.follower_state.heard.set(Some((leader, monotonic(&self.replica.core))));

@@ -61,7 +61,7 @@ impl MetadataReplica {
             // Only a leader that has committed in its epoch is sure to serve all that is committed.
             Err(_) if records.is_empty() && part.high_watermark < 0 => {
                 let code = ErrorCode::BROKER_NOT_AVAILABLE;
-                return Err(FollowError::Refused { endpoint: endpoint.clone(), code });
+                return Err(FollowError::Rejected { endpoint: endpoint.clone(), code });
             }
             Err(_) if records.is_empty() => return Err(self.other_history(endpoint)),
             _ => {

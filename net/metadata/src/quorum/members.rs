@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch};
-use replication::quorum::{Place, ReplicaKey, Voter, VoterChange, VoterRefusal};
+use replication::quorum::{Place, ReplicaKey, Voter, VoterChange, VoterRejection};
 
 use super::{MetadataReplica, Proposal, monotonic};
 
@@ -36,7 +36,7 @@ impl MetadataReplica {
     }
 
     /// Checks whether a replica could be added as a voter now.
-    pub(crate) fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRefusal> {
+    pub(crate) fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRejection> {
         self.quorum.borrow().may_add(key)
     }
 
@@ -74,14 +74,14 @@ impl MetadataReplica {
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         change: VoterChange,
-    ) -> Result<Option<Proposal>, VoterRefusal> {
+    ) -> Result<Option<Proposal>, VoterRejection> {
         let _turn = self.turn.lock().await;
-        let appended = || self.appended(epoch).map_err(|_| VoterRefusal::NotLeader);
+        let appended = || self.appended(epoch).map_err(|_| VoterRejection::NotLeader);
         let (before, end) = (appended()?, self.log.end());
         let effects = self.quorum.borrow_mut().change_voters(monotonic(&self.core), end, change)?;
         if let Err(reason) = self.execute(effects).await {
             logging::error!("failed to write the voter change to the metadata log: {reason}");
-            return Err(VoterRefusal::Busy);
+            return Err(VoterRejection::Busy);
         }
         self.note_voters();
         Ok(Some(appended()?).filter(|written| *written != before))

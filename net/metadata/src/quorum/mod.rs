@@ -52,7 +52,7 @@ use replication::controller::leave::is_removed;
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
-    Answer, Effect, ElectionState, Event, Loss, Quorum, QuorumDescription, QuorumOptions, State,
+    Effect, ElectionState, Event, Loss, Quorum, QuorumDescription, QuorumOptions, Response, State,
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 use wire::plant::Plant;
@@ -335,7 +335,7 @@ impl MetadataReplica {
     pub(super) async fn handle_event(
         self: &Rc<Self>,
         event: Event,
-    ) -> Result<Option<Answer>, String> {
+    ) -> Result<Option<Response>, String> {
         let _turn = self.turn.lock().await;
         let has_resigned = || matches!(self.quorum.borrow().state(), State::Resigned);
         let had_resigned = has_resigned();
@@ -363,7 +363,7 @@ impl MetadataReplica {
     /// Carries out the effects of the quorum's state machine. If one fails, the state in memory is ahead of
     /// the disk: it may hold a vote that was never synced, or a leadership whose first record is missing. So
     /// a node with other voters stops, and they continue without it.
-    async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
+    async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Response>, String> {
         self.check_intact()?;
         let outcome = self.execute_in_order(effects).await;
         if let Err(reason) = &outcome
@@ -384,7 +384,7 @@ impl MetadataReplica {
     async fn execute_in_order(
         self: &Rc<Self>,
         effects: Vec<Effect>,
-    ) -> Result<Option<Answer>, String> {
+    ) -> Result<Option<Response>, String> {
         let mut effects = VecDeque::from(effects);
         let mut response = None;
         while let Some(effect) = effects.pop_front() {
@@ -417,7 +417,7 @@ impl MetadataReplica {
                 // Wake the fetch loop, which finds the leader through the other controllers.
                 Effect::FindLeader => self.progress.note(),
                 Effect::Send { to, request } => self.send(to, request),
-                Effect::Answer { answer, .. } => response = Some(answer),
+                Effect::Response { received, .. } => response = Some(received),
                 Effect::SetTimer { timer, at } => self.clock.set(timer, at),
                 effect => {
                     return Err(format!(

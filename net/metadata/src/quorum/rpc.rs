@@ -7,7 +7,7 @@ use std::time::Duration;
 use cold::join_all;
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::fact::Fact;
-use replication::quorum::{Answer, Event, Fault, Known, ReplicaKey, Request, Vote};
+use replication::quorum::{Event, Fault, Known, ReplicaKey, Request, Response, Vote};
 use wire::error_code::ErrorCode;
 use wire::msg::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest};
 use wire::msg::end_quorum_epoch::{self as end, EndQuorumEpochRequest};
@@ -34,16 +34,16 @@ impl MetadataReplica {
         let sending = async move {
             let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
             let voter = Voter { peers, endpoint: &endpoint, node, id: to };
-            let mut answer = voter.ask(&request).await;
+            let mut response = voter.call(&request).await;
             // Retry at once: the pooled connection may predate that node's restart, and an election
             // is waiting.
-            if let Err(PeerError::Closed { .. }) = answer {
-                answer = voter.ask(&request).await;
+            if let Err(PeerError::Closed { .. }) = response {
+                response = voter.call(&request).await;
             }
-            match answer {
-                Ok(Ok(answer)) => {
-                    replica.note(Event::Answered { from: to, answer }).await;
-                    if answer.fault == Some(Fault::OtherReplica) {
+            match response {
+                Ok(Ok(response)) => {
+                    replica.note(Event::Responded { from: to, response }).await;
+                    if response.fault == Some(Fault::OtherReplica) {
                         replica.search(voter, &request).await;
                     }
                 }
@@ -73,10 +73,10 @@ impl MetadataReplica {
         }
         let others = self.possible_addresses();
         let probes = others.iter().filter(|it| *it != voter.endpoint).map(async |endpoint| {
-            let answer = Voter { endpoint, ..voter }.ask(request).await.ok()?.ok()?;
-            if answer.fault.is_none() {
+            let response = Voter { endpoint, ..voter }.call(request).await.ok()?.ok()?;
+            if response.fault.is_none() {
                 self.note_moved(voter.id, endpoint.clone());
-                self.note(Event::Answered { from: voter.id, answer }).await;
+                self.note(Event::Responded { from: voter.id, response }).await;
             }
             Some(())
         });
@@ -109,7 +109,7 @@ impl MetadataReplica {
 }
 
 /// A voter's response, or the error code with which it rejected the request as a whole.
-type Outcome = Result<Answer, ErrorCode>;
+type Outcome = Result<Response, ErrorCode>;
 
 /// Another voter, and the connections for sending requests to it.
 #[derive(Clone, Copy)]
@@ -121,7 +121,7 @@ struct Voter<'a> {
 }
 
 impl Voter<'_> {
-    async fn ask(self, request: &Request) -> Result<Outcome, PeerError> {
+    async fn call(self, request: &Request) -> Result<Outcome, PeerError> {
         match request {
             Request::Vote(vote_request) => self.vote(vote_request).await,
             Request::BeginEpoch { leader, epoch, receiver } => {
@@ -154,11 +154,11 @@ impl Voter<'_> {
             voter_id: self.id.0,
             topics: vec![topic].into(),
         };
-        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = self.peers.call(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<vote::VoteResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
         let part = part.ok_or(ErrorCode(response.error_code));
-        Ok(part.map(|part| Answer {
+        Ok(part.map(|part| Response {
             vote: Some(Vote { pre_vote: vote_request.pre_vote, granted: part.vote_granted }),
             ..to_response(part.error_code, part.leader_id, part.leader_epoch)
         }))
@@ -188,7 +188,7 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = self.peers.call(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<begin::BeginQuorumEpochResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
         let part = part.ok_or(ErrorCode(response.error_code));
@@ -225,7 +225,7 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = self.peers.call(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<end::EndQuorumEpochResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
         let part = part.ok_or(ErrorCode(response.error_code));
@@ -233,7 +233,7 @@ impl Voter<'_> {
     }
 }
 
-fn to_response(code: i16, leader: i32, epoch: i32) -> Answer {
+fn to_response(code: i16, leader: i32, epoch: i32) -> Response {
     let leader = (leader >= 0).then_some(BrokerId(leader));
     let fault = match ErrorCode(code) {
         ErrorCode::NONE => None,
@@ -243,7 +243,7 @@ fn to_response(code: i16, leader: i32, epoch: i32) -> Answer {
         ErrorCode::INVALID_VOTER_KEY => Some(Fault::OtherReplica),
         _ => Some(Fault::Contradiction),
     };
-    Answer { known: Known { epoch: LeaderEpoch(epoch), leader }, fault, vote: None }
+    Response { known: Known { epoch: LeaderEpoch(epoch), leader }, fault, vote: None }
 }
 
 const TOPIC: &str = "__cluster_metadata";

@@ -9,7 +9,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{EpochEnd, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
 use replication::fact::{Fact, MetadataFetch};
-use replication::quorum::{Answer, Event, Fault, Known, Request, RequestId, SnapshotId};
+use replication::quorum::{Event, Fault, Known, Request, RequestId, Response, SnapshotId};
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
@@ -78,7 +78,7 @@ impl Serve<QuorumCore> for VoterRequest {
             }
             let code = response.fault.map_or(ErrorCode::NONE, code_of);
             let leader = replica.known_leader(&listener, candidate);
-            Some((Answer { known: leader.known, ..response }, code, leader))
+            Some((Response { known: leader.known, ..response }, code, leader))
         })
     }
 }
@@ -195,7 +195,7 @@ impl MetadataReplica {
         if request.from > Offset::ZERO {
             // The lookup fails for an epoch whose first record is about to be appended, so the replica should
             // retry.
-            let parted = log.leaves(request.from, Some(request.last_epoch));
+            let parted = log.diverging_epoch(request.from, Some(request.last_epoch));
             if let Some(end) = parted.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)? {
                 return Ok(MetadataFound::Diverging(end));
             }
@@ -301,7 +301,7 @@ impl MetadataReplica {
         Ok((size, bytes[..bytes.len().min(wanted)].to_vec()))
     }
 
-    pub(super) async fn note(self: &Rc<Self>, event: Event) -> Option<Answer> {
+    pub(super) async fn note(self: &Rc<Self>, event: Event) -> Option<Response> {
         let handled = self.handle_event(event).await;
         handled
             .inspect_err(|reason| {

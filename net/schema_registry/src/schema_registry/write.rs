@@ -171,7 +171,8 @@ impl Shell {
         let peers = &self.core.peers;
         let endpoint = peers.broker_endpoint(to);
         let endpoint = endpoint.ok_or_else(|| Failure::network("it has no listener"))?;
-        let frame = peers.brokers.ask(&endpoint, request, leader::TIMEOUT).await.map_err(unsent)?;
+        let frame =
+            peers.brokers.call(&endpoint, request, leader::TIMEOUT).await.map_err(unsent)?;
         let response: AppendSchemasResponse<'_> = frame.read().map_err(Failure::network)?;
         match (ErrorCode(response.error_code), response.error_message) {
             (ErrorCode::NONE, _) => Ok(()),

@@ -124,12 +124,12 @@ impl<'a> Exchange<'a> {
     ///
     /// # Errors
     /// If the response is malformed, or the broker cannot prove that it knows the password or key.
-    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
+    pub fn respond(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         match self {
             // A non-empty response means that the token was rejected. The broker sends its error
             // once we acknowledge that with 0x01.
             Self::Once => Ok((!message.is_empty()).then(|| vec![1])),
-            Self::Scram(client) => client.answer(message).map_err(|it| LoginError(it.to_string())),
+            Self::Scram(client) => client.respond(message).map_err(|it| LoginError(it.to_string())),
             Self::Kerberos(initiator) => initiator.step(message).map_err(LoginError),
         }
     }

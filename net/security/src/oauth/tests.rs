@@ -178,7 +178,7 @@ fn keys_that_cannot_be_used_are_named() {
 }
 
 #[test]
-fn messages_that_are_none_are_refused() {
+fn messages_that_are_none_are_rejected() {
     let read = |text: &str| {
         Bearer::read(text.as_bytes())
             .map(|it| (it.token.to_owned(), it.identity.map(str::to_owned)))

@@ -50,7 +50,7 @@ impl<'a> ScramClient<'a> {
     ///
     /// # Errors
     /// If the message is malformed, or the server cannot prove that it knows the password.
-    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
+    pub fn respond(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
         let text = text_of(message)?;
         match self.expected.take() {
             None => self.prove(text).map(Some),
@@ -107,9 +107,9 @@ mod tests {
         let first = ClientFirst::read(&first)?;
         assert_eq!(first.user, user);
         let (challenge, message) = Challenge::new(hash, &first, &credential, 9);
-        let proof = client.answer(&message)?.expect("a proof");
-        let signature = challenge.answer(&proof)?;
-        assert_eq!(client.answer(&signature)?, None);
+        let proof = client.respond(&message)?.expect("a proof");
+        let signature = challenge.respond(&proof)?;
+        assert_eq!(client.respond(&signature)?, None);
         Ok(())
     }
 
@@ -123,14 +123,14 @@ mod tests {
     fn a_server_that_does_not_know_the_password_is_found_out() {
         let (mut client, _) = ScramClient::begin(Hash::Sha256, "alice", "x", 1);
         let challenge = format!("r={:032x}abc,s=c2FsdA==,i=4096", 1);
-        assert!(client.answer(challenge.as_bytes()).expect("a challenge").is_some());
-        assert_eq!(client.answer(b"v=AAAA"), Err(ScramError::Impostor));
+        assert!(client.respond(challenge.as_bytes()).expect("a challenge").is_some());
+        assert_eq!(client.respond(b"v=AAAA"), Err(ScramError::Impostor));
         for wrong in ["", "r=other,s=c2FsdA==,i=4096", "e=other-error"] {
             let (mut client, _) = ScramClient::begin(Hash::Sha256, "alice", "x", 1);
-            assert!(matches!(client.answer(wrong.as_bytes()), Err(ScramError::Malformed(_))));
+            assert!(matches!(client.respond(wrong.as_bytes()), Err(ScramError::Malformed(_))));
         }
         let (mut client, _) = ScramClient::begin(Hash::Sha256, "alice", "x", 1);
         let busy = challenge.replace("4096", "2000000000");
-        assert!(client.answer(busy.as_bytes()).is_err());
+        assert!(client.respond(busy.as_bytes()).is_err());
     }
 }

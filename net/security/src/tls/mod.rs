@@ -38,7 +38,7 @@ pub(crate) use self::version_1::parsable;
 /// The values of `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Clients are not asked for a certificate.
+    /// Clients are not requested a certificate.
     #[default]
     None,
     /// A client certificate is optional.

@@ -33,7 +33,7 @@ impl Run {
         self.move_leaders(moving, [second, first, third]);
         self.world.heal(self.machine(first), self.machine(second));
         let others = moving.to_vec();
-        self.ask(|client| client.produce_patiently(second, others));
+        self.call(|client| client.produce_patiently(second, others));
         self.move_leaders(moving, [first, second, third]);
         self.world.heal(self.machine(first), self.machine(third));
     }
@@ -49,7 +49,7 @@ impl Run {
 
     fn move_leaders(&mut self, places: &[Place], replicas: [usize; 3]) {
         let places = places.to_vec();
-        self.ask(|client| client.move_leaders(places, replicas));
+        self.call(|client| client.move_leaders(places, replicas));
     }
 
     /// Isolates a broker until it is replaced as leader, then kills all other nodes. It must not
@@ -65,7 +65,7 @@ impl Run {
         others.iter().for_each(|other| self.crash(*other, Crash::Kill));
         let id = BrokerId(self.machine(alone).0.into());
         let places = led_with_followers(&self.scene.history.borrow(), id);
-        self.ask(|client| client.expect_retriable_errors(alone, places));
+        self.call(|client| client.expect_retriable_errors(alone, places));
         self.last(3_000);
         for other in others {
             self.world.heal(self.machine(alone), self.machine(other));

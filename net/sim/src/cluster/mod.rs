@@ -134,7 +134,7 @@ impl Run {
         self.start_all();
         self.come_up();
         if self.rng.one_in(3) {
-            self.ask(|mut client| async move { client.upgrade_quorum().await });
+            self.call(|mut client| async move { client.upgrade_quorum().await });
         }
         let scene = Rc::clone(&self.scene);
         // Start counting now: requests that only waited for the cluster are not part of the
@@ -162,7 +162,7 @@ impl Run {
         }
         self.start_all();
         self.come_up();
-        self.ask(|client| async move {
+        self.call(|client| async move {
             let scene = Rc::clone(&client.scene);
             settle(scene).await;
         });
@@ -242,7 +242,7 @@ impl Run {
     /// exit once because of an earlier fault.
     fn come_up(&mut self) {
         let voters = self.layout.controllers.len();
-        self.ask(|mut client| async move {
+        self.call(|mut client| async move {
             client.wait_for_voters(voters).await;
             client.wait_until_converged().await;
         });
@@ -302,7 +302,7 @@ impl Run {
     }
 
     fn audit(&mut self) {
-        self.ask(|mut client| async move {
+        self.call(|mut client| async move {
             client.audit().await;
             client.audit_copies().await;
             client.audit_offsets().await;
@@ -312,7 +312,7 @@ impl Run {
     }
 
     /// Runs `what` with a new client and waits for it. A timeout is a violation.
-    fn ask<F: Future<Output = ()> + 'static>(&mut self, what: impl FnOnce(Client) -> F) {
+    fn call<F: Future<Output = ()> + 'static>(&mut self, what: impl FnOnce(Client) -> F) {
         // The run has already failed, and on a broken cluster every further step would wait for its
         // timeout.
         if !self.scene.history.borrow().violations.is_empty() {

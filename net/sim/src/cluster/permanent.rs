@@ -30,7 +30,7 @@ impl Run {
             Fault::BrokenDisk => self.break_disk(place),
             _ => self.black_out_and_lose(place),
         }
-        self.ask(|mut client| async move {
+        self.call(|mut client| async move {
             client.audit().await;
             client.audit_share_group().await;
         });

@@ -17,7 +17,7 @@ impl Run {
     pub(super) fn audit_tiering(&mut self) {
         if self.tiering.is_some() {
             let world = Rc::clone(&self.world);
-            self.ask(|client| Tiering::audit(world, client));
+            self.call(|client| Tiering::audit(world, client));
         }
     }
 
@@ -29,7 +29,7 @@ impl Run {
         }
         let machines = (0..self.nodes.len()).map(|place| self.machine(place)).collect();
         let world = Rc::clone(&self.world);
-        self.ask(|client| Tiering::settle(world, machines, client));
+        self.call(|client| Tiering::settle(world, machines, client));
         let place = self.layout.brokers.start;
         self.crash(place, Crash::Kill);
         self.damage_files(place, |rt, _| Box::pin(forget_catalogs(rt)));

@@ -20,7 +20,7 @@ impl Run {
     /// configured with the old address, but must reach the new one to elect a leader.
     pub(super) fn move_voter(&mut self) {
         self.loss.note_moved_voter();
-        self.ask(|mut client| async move { client.upgrade_quorum().await });
+        self.call(|mut client| async move { client.upgrade_quorum().await });
         let moved = self.active_controller();
         // A static voter cannot move unless every node is reconfigured.
         if !self.has_port(moved, |_| true) {
@@ -51,7 +51,7 @@ impl Run {
         let id = i32::from(self.machine(place).0);
         let found = Rc::new(Cell::new(false));
         let told = Rc::clone(&found);
-        self.ask(move |mut client| async move {
+        self.call(move |mut client| async move {
             for _ in 0..10 {
                 if client.port_of_voter(id).await.is_some_and(is_wanted) {
                     return told.set(true);

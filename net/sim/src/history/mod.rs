@@ -50,7 +50,7 @@ pub(crate) struct Batch {
     /// The offset of the first record, once the batch was acknowledged.
     pub acked: Option<i64>,
     /// The last error code that the node returned.
-    pub refused: Option<ErrorCode>,
+    pub rejected: Option<ErrorCode>,
 }
 
 /// A batch as a client read it.
@@ -237,7 +237,7 @@ pub(crate) enum Event {
         /// The member's number.
         member: u64,
         /// When the request was sent.
-        asked: Duration,
+        requested: Duration,
     },
     /// The disk is full from now on.
     DiskFull,
@@ -274,7 +274,7 @@ pub(crate) struct Told {
     /// The member's number. Each new member id gets a new number.
     pub member: u64,
     /// When the request was sent.
-    pub asked: Duration,
+    pub requested: Duration,
     /// The generation or, in a consumer group, the member epoch.
     pub generation: i32,
     /// Whether all members of the group use the same protocol.
@@ -379,15 +379,15 @@ impl History {
         })
     }
 
-    /// Whether the response to a request sent at `asked` must reflect all earlier responses. That
+    /// Whether the response to a request sent at `requested` must reflect all earlier responses. That
     /// is not so if a node with stale metadata may have served it.
-    pub(crate) fn is_current(&self, asked: Duration) -> bool {
-        !self.outdated || self.is_calm(asked)
+    pub(crate) fn is_current(&self, requested: Duration) -> bool {
+        !self.outdated || self.is_calm(requested)
     }
 
-    /// Whether all nodes had the same metadata at time `asked`.
-    pub(crate) fn is_calm(&self, asked: Duration) -> bool {
-        self.calm_since.is_some_and(|since| since <= asked)
+    /// Whether all nodes had the same metadata at time `requested`.
+    pub(crate) fn is_calm(&self, requested: Duration) -> bool {
+        self.calm_since.is_some_and(|since| since <= requested)
     }
 
     /// Records a violation that was detected during the run.

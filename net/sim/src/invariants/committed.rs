@@ -20,7 +20,7 @@ struct Known {
     sent: i64,
     /// The commits that got no response, each as its offset and the period of ownership (`reign`) that it was
     /// sent in.
-    unanswered: BTreeSet<(i64, u64)>,
+    outstanding: BTreeSet<(i64, u64)>,
 }
 
 struct Acknowledged {
@@ -39,13 +39,13 @@ pub(super) fn check(history: &History, report: &mut Report) {
             Event::CommitSent { group, place, offset, reign } => {
                 let known = known.entry((group, *place)).or_default();
                 known.sent = known.sent.max(*offset);
-                known.unanswered.insert((*offset, *reign));
+                known.outstanding.insert((*offset, *reign));
             }
             Event::Committed { group, place, offset, reign } => {
                 let known = known.entry((group, *place)).or_default();
                 let (at, offset, reign) = (*at, *offset, *reign);
                 known.acknowledged.push(Acknowledged { at, offset, reign });
-                known.unanswered.remove(&(offset, reign));
+                known.outstanding.remove(&(offset, reign));
             }
             Event::OffsetFetched { group, place, sent, offset } => {
                 if deleted.contains(&place.topic) || !history.is_current(*sent) {
@@ -68,13 +68,13 @@ pub(super) fn check(history: &History, report: &mut Report) {
 }
 
 impl Known {
-    /// Checks an offset that was requested at `asked` and returned at `told`. If it is illegally below an
+    /// Checks an offset that was requested at `requested` and returned at `told`. If it is illegally below an
     /// acknowledged commit, returns the offset of that commit.
-    fn went_back(&mut self, asked: Duration, told: Duration, offset: i64) -> Option<i64> {
-        let is_before = |it: &&Acknowledged| it.at <= asked && it.offset > offset;
+    fn went_back(&mut self, requested: Duration, told: Duration, offset: i64) -> Option<i64> {
+        let is_before = |it: &&Acknowledged| it.at <= requested && it.offset > offset;
         let before = || self.acknowledged.iter().filter(is_before);
         let highest = before().map(|it| it.offset).max()?;
-        let late = self.unanswered.iter().filter(|(late, _)| *late == offset);
+        let late = self.outstanding.iter().filter(|(late, _)| *late == offset);
         let mut late = late.filter(|(_, reign)| before().all(|it| it.reign == *reign));
         let Some(&(_, reign)) = late.next() else { return Some(highest) };
         // The member that received this offset continues from here, and older commits no longer

@@ -31,17 +31,17 @@ pub(super) fn check(history: &History, report: &mut Report) {
             }
             Event::Committed { group, place, offset, reign } => {
                 let Some((had, member)) = reigns.get(reign) else { continue };
-                let Some(asked) = sent.get(&(*reign, *offset)) else { continue };
+                let Some(requested) = sent.get(&(*reign, *offset)) else { continue };
                 let owners = owners.get(&(group.as_str(), *place)).into_iter().flatten();
                 // Look for a member that certainly took the partition over before the commit was sent: it
                 // sent its request after the committing member was assigned the partition, and got its
                 // response before the commit.
                 let mut later = owners.filter(|(told, owner)| {
-                    owner.member != *member && owner.asked > *had && told < asked
+                    owner.member != *member && owner.requested > *had && told < requested
                 });
                 if let Some((told, owner)) = later.next() {
                     report.violated(format!(
-                        "{offset} of member {member} of {group} was taken at {asked:?} for {place}, \
+                        "{offset} of member {member} of {group} was taken at {requested:?} for {place}, \
                          which member {} had since {told:?}",
                         owner.member
                     ));
@@ -60,10 +60,10 @@ mod tests {
     #[test]
     fn a_commit_to_what_is_anothers_is_seen() {
         let place = Place { topic: Uuid::ZERO, partition: 0 };
-        let told = |member: u64, asked: u64| {
-            let (group, asked) = ("g".to_owned(), Duration::from_millis(asked));
+        let told = |member: u64, requested: u64| {
+            let (group, requested) = ("g".to_owned(), Duration::from_millis(requested));
             let has = vec![(place, member)];
-            Event::Told(Told { group, member, asked, generation: 0, alike: false, has })
+            Event::Told(Told { group, member, requested, generation: 0, alike: false, has })
         };
         let (group, offset, reign) = ("g".to_owned(), 1, 1);
         let sent = Event::CommitSent { group: group.clone(), place, offset, reign };

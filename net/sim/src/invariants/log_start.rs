@@ -24,9 +24,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
         _ => None,
     });
     for (place, log_start, at) in starts.chain(trims) {
-        let asked = highest.get(&place).copied().unwrap_or(0);
-        if log_start > asked && !has_expired(history, place, log_start - 1, at) {
-            report.violated(format!("{place} starts at {log_start}, deleted were {asked}"));
+        let requested = highest.get(&place).copied().unwrap_or(0);
+        if log_start > requested && !has_expired(history, place, log_start - 1, at) {
+            report.violated(format!("{place} starts at {log_start}, deleted were {requested}"));
         }
     }
 }

@@ -50,7 +50,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 known.robbed.remove(member);
                 known.epochs.remove(member);
             }
-            Event::MembershipConfirmed { member, asked } => known.vouched(*member, *asked, report),
+            Event::MembershipConfirmed { member, requested } => {
+                known.vouched(*member, *requested, report)
+            }
             _ => {}
         }
     }
@@ -59,7 +61,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
 impl<'a> Known<'a> {
     /// Checks that generations do not decrease.
     fn look_back(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
-        let Told { group, member, asked, generation, .. } = told;
+        let Told { group, member, requested, generation, .. } = told;
         let is_new = !self.epochs.contains_key(member);
         let former = self.epochs.insert(*member, *generation);
         if let Some(former) = former.filter(|former| former > generation) {
@@ -72,7 +74,8 @@ impl<'a> Known<'a> {
             return;
         }
         let all = self.generations.entry(group).or_default();
-        let before = all.iter().filter(|(told, _)| told < asked).map(|(_, generation)| *generation);
+        let before =
+            all.iter().filter(|(told, _)| told < requested).map(|(_, generation)| *generation);
         // Check only new members: under KIP-848, existing ones catch up with the group epoch at
         // their own pace.
         if let Some(former) = before.max().filter(|former| is_new && former > generation) {
@@ -85,7 +88,7 @@ impl<'a> Known<'a> {
 
     /// Checks that no other member owns the partitions in this assignment.
     fn look_around(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
-        let Told { group, member, asked, generation, .. } = told;
+        let Told { group, member, requested, generation, .. } = told;
         for (place, _) in &told.has {
             if told.alike {
                 let owner = self.by_generation.entry((group, *generation, *place));
@@ -99,7 +102,7 @@ impl<'a> Known<'a> {
             }
             let owners = self.owners.entry((group, *place)).or_default();
             for (other, since) in &*owners {
-                if other != member && since < asked {
+                if other != member && since < requested {
                     self.robbed.entry(*other).or_default().push((at, *member, *place));
                 }
             }
@@ -107,12 +110,12 @@ impl<'a> Known<'a> {
         }
     }
 
-    /// The member was still in the group at `asked`, so its partitions must not have been
+    /// The member was still in the group at `requested`, so its partitions must not have been
     /// reassigned before that.
-    fn vouched(&mut self, member: u64, asked: Duration, report: &mut Report) {
+    fn vouched(&mut self, member: u64, requested: Duration, report: &mut Report) {
         let Some(robbed) = self.robbed.get_mut(&member) else { return };
         robbed.retain(|(at, other, place)| {
-            let was_member = *at < asked;
+            let was_member = *at < requested;
             if was_member {
                 report.violated(format!(
                     "{place} was member {member}'s when member {other} was told at {at:?} that it \
@@ -131,14 +134,14 @@ mod tests {
 
     const PLACE: Place = Place { topic: Uuid::ZERO, partition: 0 };
 
-    fn told(member: u64, asked_ms: u64, generation: i32, alike: bool) -> Event {
-        let (group, asked) = ("g".to_owned(), Duration::from_millis(asked_ms));
+    fn told(member: u64, requested_ms: u64, generation: i32, alike: bool) -> Event {
+        let (group, requested) = ("g".to_owned(), Duration::from_millis(requested_ms));
         let has = vec![(PLACE, member)];
-        Event::Told(Told { group, member, asked, generation, alike, has })
+        Event::Told(Told { group, member, requested, generation, alike, has })
     }
 
-    fn vouched(member: u64, asked_ms: u64) -> Event {
-        Event::MembershipConfirmed { member, asked: Duration::from_millis(asked_ms) }
+    fn vouched(member: u64, requested_ms: u64) -> Event {
+        Event::MembershipConfirmed { member, requested: Duration::from_millis(requested_ms) }
     }
 
     /// Counts the violations in a history that has one event every 10 ms.

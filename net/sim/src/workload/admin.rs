@@ -81,11 +81,11 @@ async fn delete(client: &mut Client) {
             timeout_ms: 5_000,
             ..DeleteTopicsRequest::default()
         };
-        let answer = client.ask(6, &request, |cur, version| {
+        let received = client.call(6, &request, |cur, version| {
             let response = DeleteTopicsResponse::decode(cur, version)?;
             Ok(response.responses.first().map(|topic| ErrorCode(topic.error_code)))
         });
-        match answer.await.flatten() {
+        match received.await.flatten() {
             Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 if client.scene.history.borrow().outdated =>
             {
@@ -131,11 +131,11 @@ impl Client {
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
         self.scene.say(|| format!("create {name}"));
         self.turn_to_any();
-        let answer = self.ask(7, &request, |cur, version| {
+        let received = self.call(7, &request, |cur, version| {
             let response = CreateTopicsResponse::decode(cur, version)?;
             Ok(response.topics.first().map(|topic| (ErrorCode(topic.error_code), topic.topic_id)))
         });
-        match answer.await.flatten() {
+        match received.await.flatten() {
             Some((ErrorCode::NONE, id)) => {
                 let name = name.to_owned();
                 self.scene.note(Event::Created { name: name.clone(), id });
@@ -156,17 +156,17 @@ impl Client {
         let request = DeleteRecordsRequest { topics: vec![topic].into(), timeout_ms: 5_000 };
         self.turn_to_leader(place).await;
         let is_ambiguous = self.may_reach_namesake(place.topic);
-        let answer = self.ask(2, &request, |cur, version| {
+        let received = self.call(2, &request, |cur, version| {
             let response = DeleteRecordsResponse::decode(cur, version)?;
             let topic = response.topics.first();
             let part = topic.and_then(|topic| topic.partitions.first());
             Ok(part.map(|part| (ErrorCode(part.error_code), part.low_watermark)))
         });
-        let answer = answer.await.flatten();
-        if !matches!(answer, Some((ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE, _))) {
+        let received = received.await.flatten();
+        if !matches!(received, Some((ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE, _))) {
             self.scene.note(Event::DeleteRecordsFailed { place, before });
         }
-        let (code, log_start) = answer?;
+        let (code, log_start) = received?;
         let by_all = self.scene.is_alone() || self.scene.history.borrow().whole;
         if code.is_ok() && !is_ambiguous {
             self.scene.note(Event::Trimmed { place, log_start, by_all });
@@ -180,7 +180,7 @@ impl Client {
         self.turn_to_any();
         let is_alone = self.scene.is_alone();
         let sent = self.scene.now();
-        let answer = self.ask(12, &request, |cur, version| {
+        let received = self.call(12, &request, |cur, version| {
             let response = MetadataResponse::decode(cur, version)?;
             // Skip internal topics and the transactions' ledger topic: they have their own checks.
             let others = |topic: &MetadataResponseTopic<'_>| {
@@ -194,7 +194,7 @@ impl Client {
             });
             Ok((topics.collect::<Vec<_>>(), leads))
         });
-        let (listed, leads) = answer.await?;
+        let (listed, leads) = received.await?;
         self.learn_leaders(&leads);
         for (name, id, partitions) in &listed {
             let mut topics = self.scene.topics.borrow_mut();

@@ -7,7 +7,7 @@ use wire::error_code::ErrorCode;
 
 use super::Client;
 use super::consumer::EARLIEST;
-use super::produce::{PRODUCE_VERSION, Size, answers, note_sent, note_told, prepare, request};
+use super::produce::{PRODUCE_VERSION, Size, note_sent, note_told, outcomes, prepare, request};
 use super::reading::FetchSpec;
 use crate::history::{AppendWait, Audit, Place};
 
@@ -21,7 +21,7 @@ impl Client {
                 break listed;
             }
             if self.scene.now() > deadline {
-                return self.scene.violate("alive", "no answer to Metadata".to_owned());
+                return self.scene.violate("alive", "no response to Metadata".to_owned());
             }
         };
         let mut places = Vec::new();
@@ -87,7 +87,7 @@ impl Client {
             let one = [&batch];
             self.turn_to_leader(place).await;
             note_sent(&self.scene, &one);
-            let told = self.ask(PRODUCE_VERSION, &request(-1, &one), answers).await;
+            let told = self.call(PRODUCE_VERSION, &request(-1, &one), outcomes).await;
             let code = match told.as_deref() {
                 Some([told, ..]) => {
                     note_told(&self.scene, &batch, *told);

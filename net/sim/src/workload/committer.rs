@@ -99,12 +99,12 @@ impl Client {
             ..FindCoordinatorRequest::default()
         };
         self.turn_to_any();
-        let answer = self.ask(6, &request, |cur, version| {
+        let received = self.call(6, &request, |cur, version| {
             let response = FindCoordinatorResponse::decode(cur, version)?;
             let found = response.coordinators.first();
             Ok(found.map(|found| (ErrorCode(found.error_code), found.node_id)))
         });
-        let (code, node) = answer.await.flatten()?;
+        let (code, node) = received.await.flatten()?;
         if code.is_ok() {
             self.learn_coordinator(group, node);
         }
@@ -134,13 +134,13 @@ impl Client {
         self.turn_to_coordinator(group).await;
         let (group, reign) = (group.to_owned(), committer.reign);
         self.scene.note(Event::CommitSent { group: group.clone(), place, offset, reign });
-        let answer = self.ask(10, &request, |cur, version| {
+        let received = self.call(10, &request, |cur, version| {
             let response = OffsetCommitResponse::decode(cur, version)?;
             let topic = response.topics.first();
             let partition = topic.and_then(|topic| topic.partitions.first());
             Ok(partition.map(|partition| ErrorCode(partition.error_code)))
         });
-        let code = answer.await.flatten();
+        let code = received.await.flatten();
         if code == Some(ErrorCode::NONE) {
             self.scene.note(Event::Committed { group, place, offset, reign });
         }
@@ -160,17 +160,17 @@ impl Client {
             partition_indexes: vec![place.partition].into(),
             ..OffsetFetchRequestTopics::default()
         };
-        let asked = OffsetFetchRequestGroup {
+        let requested = OffsetFetchRequestGroup {
             group_id: group,
             member_id: who.map(|(member, _)| member),
             member_epoch: who.map_or(-1, |(_, epoch)| epoch),
             topics: Some(vec![topic].into()),
         };
         let request =
-            OffsetFetchRequest { groups: vec![asked].into(), ..OffsetFetchRequest::default() };
+            OffsetFetchRequest { groups: vec![requested].into(), ..OffsetFetchRequest::default() };
         self.turn_to_coordinator(group).await;
         let sent = self.scene.now();
-        let answer = self.ask(10, &request, |cur, version| {
+        let received = self.call(10, &request, |cur, version| {
             let response = OffsetFetchResponse::decode(cur, version)?;
             let group = response.groups.first();
             Ok(group.map(|group| {
@@ -182,7 +182,7 @@ impl Client {
                 (ErrorCode(code), offset)
             }))
         });
-        let (code, offset) = answer.await.flatten()?;
+        let (code, offset) = received.await.flatten()?;
         if code == ErrorCode::NONE {
             let group = group.to_owned();
             self.scene.note(Event::OffsetFetched { group, place, sent, offset });

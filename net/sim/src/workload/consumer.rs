@@ -103,13 +103,13 @@ impl Client {
         };
         self.turn_to_leader(place).await;
         let (sent, is_ambiguous) = (self.scene.now(), self.may_reach_namesake(place.topic));
-        let answer = self.ask(7, &request, |cur, version| {
+        let received = self.call(7, &request, |cur, version| {
             let response = ListOffsetsResponse::decode(cur, version)?;
             let topic = response.topics.first();
             let part = topic.and_then(|topic| topic.partitions.first());
             Ok(part.map(|part| (ErrorCode(part.error_code), part.offset)))
         });
-        let (code, offset) = answer.await??;
+        let (code, offset) = received.await??;
         if !code.is_ok() {
             return None;
         }

@@ -60,11 +60,11 @@ impl Client {
     async fn all_leads(&mut self, node: usize) -> Option<Vec<Lead>> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         self.routes.to = node;
-        let answer = self.ask(12, &request, |cur, version| {
+        let received = self.call(12, &request, |cur, version| {
             let response = MetadataResponse::decode(cur, version)?;
             Ok(response.topics.iter().flat_map(|topic| leads(&topic)).collect::<Vec<_>>())
         });
-        answer.await.map(sorted)
+        received.await.map(sorted)
     }
 
     /// Reads every partition from each of its replicas, and compares with the last audit.
@@ -128,7 +128,7 @@ impl Client {
                 ..FetchRequest::default()
             };
             self.routes.to = node;
-            let parts = self.ask(16, &request, raw_parts).await.unwrap_or_default();
+            let parts = self.call(16, &request, raw_parts).await.unwrap_or_default();
             let code = parts.first().map(|part| part.code);
             if code == Some(ErrorCode::OFFSET_OUT_OF_RANGE) {
                 // Skip ahead: this replica has deleted records that the leader still has, after a

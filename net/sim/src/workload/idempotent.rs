@@ -8,7 +8,7 @@ use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse}
 
 use super::Client;
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, Told, answers, note_sent, note_told, prepare, request,
+    PRODUCE_VERSION, Prepared, Size, Told, note_sent, note_told, outcomes, prepare, request,
 };
 use crate::client::Lost;
 use crate::history::{Batch, Place};
@@ -64,12 +64,12 @@ pub(super) async fn introduce(client: &mut Client) -> Option<Identity> {
         ..InitProducerIdRequest::default()
     };
     client.turn_to_any();
-    let answer = client.ask(4, &request, |cur, version| {
+    let received = client.call(4, &request, |cur, version| {
         let response = InitProducerIdResponse::decode(cur, version)?;
         let code = ErrorCode(response.error_code);
         Ok((code, response.producer_id, response.producer_epoch))
     });
-    let (code, id, epoch) = answer.await?;
+    let (code, id, epoch) = received.await?;
     if !code.is_ok() {
         client.back_off().await;
         return None;
@@ -108,14 +108,14 @@ pub(super) fn check_rejection(client: &Client, number: usize, code: ErrorCode) {
 
 /// Sends one partition's batches until all are acknowledged. Returns false if it gives up.
 async fn deliver(client: &mut Client, mut left: Vec<Prepared>) -> bool {
-    let mut refusals = 0;
+    let mut rejections = 0;
     while !left.is_empty() {
         match round(client, &mut left).await {
             Ok(None) => {}
             Ok(Some(code)) => {
-                refusals += 1;
+                rejections += 1;
                 check_rejection(client, left.first().map_or(0, |batch| batch.number), code);
-                if !code.is_retriable() || refusals > client.scene.refusals_max() {
+                if !code.is_retriable() || rejections > client.scene.rejections_max() {
                     return false;
                 }
                 client.back_off().await;
@@ -144,10 +144,10 @@ async fn round(client: &mut Client, left: &mut Vec<Prepared>) -> Result<Option<E
         let request = request(-1, &one);
         pending.push(client.connection().await?.send(PRODUCE_VERSION, &request).await?);
     }
-    let mut refused = None;
+    let mut rejected = None;
     let mut done = Vec::new();
     for (index, pending) in pending.into_iter().enumerate() {
-        let told = client.connection().await?.answer(pending, answers).await;
+        let told = client.connection().await?.response(pending, outcomes).await;
         let told = match told {
             Ok(told) => told,
             Err(why) => {
@@ -155,20 +155,20 @@ async fn round(client: &mut Client, left: &mut Vec<Prepared>) -> Result<Option<E
                 return Err(why);
             }
         };
-        client.answered();
+        client.on_response();
         let Some(told) = told.first() else {
-            return Err(Lost::Nonsense("an answer without the partition".to_owned()));
+            return Err(Lost::Nonsense("a response without the partition".to_owned()));
         };
         note_told(&client.scene, &left[index], *told);
         match *told {
             Told { code, .. } if code.is_ok() => done.push(left[index].number),
             // Only the first error counts: after a rejected batch, the later ones are out of
             // sequence.
-            Told { code, .. } => refused = refused.or(Some(code)),
+            Told { code, .. } => rejected = rejected.or(Some(code)),
         }
     }
     keep_others(left, &done);
-    Ok(refused)
+    Ok(rejected)
 }
 
 fn keep_others(left: &mut Vec<Prepared>, done: &[usize]) {

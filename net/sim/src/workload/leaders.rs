@@ -13,7 +13,7 @@ use wire::msg::list_offsets::{
 use wire::msg::produce::ProduceRequest;
 
 use super::Client;
-use super::produce::{PRODUCE_VERSION, Size, answers, note_sent, note_told, prepare, request};
+use super::produce::{PRODUCE_VERSION, Size, note_sent, note_told, outcomes, prepare, request};
 use crate::history::Place;
 
 impl Client {
@@ -38,7 +38,7 @@ impl Client {
             topics: topics.collect(),
             ..AlterPartitionReassignmentsRequest::default()
         };
-        let assignment = self.ask(1, &request, |cur, version| {
+        let assignment = self.call(1, &request, |cur, version| {
             AlterPartitionReassignmentsResponse::decode(cur, version).map(drop)
         });
         assignment.await;
@@ -50,7 +50,7 @@ impl Client {
             topic_partitions: Some(topics.collect()),
             timeout_ms: TIMEOUT_MS,
         };
-        self.ask(2, &request, |cur, version| ElectLeadersResponse::decode(cur, version).map(drop))
+        self.call(2, &request, |cur, version| ElectLeadersResponse::decode(cur, version).map(drop))
             .await;
     }
 
@@ -63,7 +63,7 @@ impl Client {
         let all: Vec<_> = batches.iter().collect();
         note_sent(&self.scene, &all);
         let request = ProduceRequest { timeout_ms: TIMEOUT_MS, ..request(-1, &all) };
-        let results = self.ask(PRODUCE_VERSION, &request, answers).await;
+        let results = self.call(PRODUCE_VERSION, &request, outcomes).await;
         for (batch, result) in batches.iter().zip(results.into_iter().flatten()) {
             note_told(&self.scene, batch, result);
         }
@@ -83,7 +83,7 @@ impl Client {
             let topic = ListOffsetsTopic { name, partitions: indexes.iter().map(latest).collect() };
             let topics = vec![topic].into();
             let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-            let results = self.ask(7, &request, |cur, version| {
+            let results = self.call(7, &request, |cur, version| {
                 let response = ListOffsetsResponse::decode(cur, version)?;
                 let mut results = Vec::new();
                 for topic in &response.topics {

@@ -170,7 +170,7 @@ impl Scene {
 
     /// How many rejections a producer tolerates before it gives up, like a delivery timeout. In a
     /// cluster it allows time for a failover.
-    pub(crate) fn refusals_max(&self) -> u32 {
+    pub(crate) fn rejections_max(&self) -> u32 {
         if self.is_alone() { 30 } else { 1_000 }
     }
 
@@ -284,7 +284,7 @@ impl Client {
                 client_software_version: "1",
                 ..Default::default()
             };
-            let offers = new.ask(3, &hello, |cur, version| {
+            let offers = new.call(3, &hello, |cur, version| {
                 let response = ApiVersionsResponse::decode(cur, version)?;
                 let keys = response.api_keys.iter().filter_map(|row| ApiKey::from_key(row.api_key));
                 Ok(keys.collect::<BTreeSet<_>>())
@@ -297,7 +297,7 @@ impl Client {
     }
 
     /// Counts a completed request.
-    pub(crate) fn answered(&self) {
+    pub(crate) fn on_response(&self) {
         self.scene.attempts.set(self.scene.attempts.get() + 1);
         self.scene.count();
     }
@@ -314,20 +314,20 @@ impl Client {
     }
 
     /// Sends a request and returns its response; `None` if the connection was lost.
-    pub(crate) async fn ask<'q, Q: Message<'q>, T>(
+    pub(crate) async fn call<'q, Q: Message<'q>, T>(
         &mut self,
         version: i16,
         request: &Q,
         read: impl FnOnce(&mut Cursor<'_>, i16) -> Result<T, DecodeError>,
     ) -> Option<T> {
-        let answer = match self.connection().await {
-            Ok(connection) => connection.ask(version, request, read).await,
+        let response = match self.connection().await {
+            Ok(connection) => connection.call(version, request, read).await,
             Err(why) => Err(why),
         };
-        match answer {
-            Ok(answer) => {
-                self.answered();
-                Some(answer)
+        match response {
+            Ok(response) => {
+                self.on_response();
+                Some(response)
             }
             Err(why) => {
                 self.lost(why).await;

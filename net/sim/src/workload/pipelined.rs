@@ -13,7 +13,7 @@ use wire::error_code::ErrorCode;
 use super::Client;
 use super::idempotent::{Identity, check_rejection, introduce};
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, answers, note_sent, note_told, prepare, request,
+    PRODUCE_VERSION, Prepared, Size, note_sent, note_told, outcomes, prepare, request,
 };
 use crate::client::Lost;
 use crate::history::Place;
@@ -52,18 +52,18 @@ impl Burst {
 
     /// Sends until all batches are acknowledged. Returns false if it gives up.
     async fn deliver(mut self, client: &mut Client, me: &mut Identity) -> bool {
-        let mut refusals = 0;
+        let mut rejections = 0;
         while !self.is_done() {
             match self.stream(client, me).await {
                 Ok(None) => {}
                 Ok(Some(code)) => {
-                    refusals += 1;
+                    rejections += 1;
                     check_rejection(
                         client,
                         self.left.front().map_or(0, |batch| batch.number),
                         code,
                     );
-                    if !code.is_retriable() || refusals > client.scene.refusals_max() {
+                    if !code.is_retriable() || rejections > client.scene.rejections_max() {
                         return false;
                     }
                     client.back_off().await;
@@ -88,9 +88,9 @@ impl Burst {
         client.connection().await?;
         let mut under_way = VecDeque::new();
         let mut sent = 0;
-        let mut refused = None;
+        let mut rejected = None;
         loop {
-            while refused.is_none() && under_way.len() < UNDER_WAY_MAX as usize {
+            while rejected.is_none() && under_way.len() < UNDER_WAY_MAX as usize {
                 let Some(batch) = self.next(client, me, sent) else { break };
                 let one = [&batch];
                 note_sent(&client.scene, &one);
@@ -99,24 +99,24 @@ impl Burst {
                 under_way.push_back((pending, batch));
                 sent += 1;
             }
-            let Some((pending, batch)) = under_way.pop_front() else { return Ok(refused) };
-            let told = client.connection().await?.answer(pending, answers).await?;
-            client.answered();
+            let Some((pending, batch)) = under_way.pop_front() else { return Ok(rejected) };
+            let told = client.connection().await?.response(pending, outcomes).await?;
+            client.on_response();
             let Some(told) = told.first() else {
-                return Err(Lost::Nonsense("an answer without the partition".to_owned()));
+                return Err(Lost::Nonsense("a response without the partition".to_owned()));
             };
             note_told(&client.scene, &batch, *told);
             if told.code.is_ok() {
                 // After a rejection, keep the later batches queued for a resend even if they were
                 // acknowledged: a broker remembers only a producer's last five batches.
-                if refused.is_none() {
+                if rejected.is_none() {
                     self.left.retain(|other| other.number != batch.number);
                     sent -= 1;
                 }
             } else {
                 // Only the first error counts: after a rejected batch, the later ones are out of
                 // sequence.
-                refused = refused.or(Some(told.code));
+                rejected = rejected.or(Some(told.code));
             }
         }
     }

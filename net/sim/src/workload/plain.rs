@@ -3,7 +3,7 @@
 
 use super::Client;
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, answers, note_sent, note_told, prepare, request,
+    PRODUCE_VERSION, Prepared, Size, note_sent, note_told, outcomes, prepare, request,
 };
 
 pub(super) async fn run(mut client: Client) {
@@ -24,8 +24,8 @@ pub(super) async fn run(mut client: Client) {
             client.back_off().await;
             continue;
         }
-        let answered = send(&mut client, acks, &batches).await;
-        if !answered && acks != 0 && client.rng.one_in(3) {
+        let responded = send(&mut client, acks, &batches).await;
+        if !responded && acks != 0 && client.rng.one_in(3) {
             send(&mut client, acks, &batches).await;
         }
     }
@@ -46,13 +46,13 @@ pub(super) async fn send(client: &mut Client, acks: i16, batches: &[Prepared]) -
             Err(why) => Err(why),
         };
         match sent {
-            Ok(()) => client.answered(),
+            Ok(()) => client.on_response(),
             Err(why) => client.lost(why).await,
         }
         return true;
     }
     note_sent(&client.scene, &all);
-    let Some(told) = client.ask(PRODUCE_VERSION, &request, answers).await else { return false };
+    let Some(told) = client.call(PRODUCE_VERSION, &request, outcomes).await else { return false };
     for (batch, told) in batches.iter().zip(told) {
         note_told(&client.scene, batch, told);
     }

@@ -78,7 +78,7 @@ pub(super) fn prepare(
         builder.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
     }
     let bytes = Rc::new(builder.build(&mut Codecs::default()));
-    let (acked, refused) = (None, None);
+    let (acked, rejected) = (None, None);
     history.batches.push(Batch {
         place,
         acks,
@@ -88,7 +88,7 @@ pub(super) fn prepare(
         attempts: 0,
         sent: None,
         acked,
-        refused,
+        rejected,
     });
     Prepared { number, place, count: i32::try_from(count).expect("few"), bytes }
 }
@@ -115,7 +115,7 @@ pub(super) fn request<'a>(acks: i16, batches: &'a [&'a Prepared]) -> ProduceRequ
 }
 
 /// Decodes a Produce response.
-pub(super) fn answers(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<Told>, DecodeError> {
+pub(super) fn outcomes(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<Told>, DecodeError> {
     let response = ProduceResponse::decode(cur, version)?;
     let mut told = Vec::new();
     for topic in &response.responses {
@@ -150,7 +150,7 @@ pub(super) fn note_told(scene: &Scene, batch: &Prepared, told: Told) {
     history.say(now, || format!("batch {}: {} at {}", batch.number, told.code, told.base));
     let noted = &mut history.batches[batch.number];
     if !told.code.is_ok() {
-        noted.refused = Some(told.code);
+        noted.rejected = Some(told.code);
         return;
     }
     match noted.acked {

@@ -29,10 +29,10 @@ impl Client {
         };
         for _ in 0..TRIES {
             self.turn_to_any();
-            let answer = self.ask(2, &request, |cur, version| {
+            let response = self.call(2, &request, |cur, version| {
                 Ok(ErrorCode(UpdateFeaturesResponse::decode(cur, version)?.error_code))
             });
-            if answer.await == Some(ErrorCode::NONE) {
+            if response.await == Some(ErrorCode::NONE) {
                 return self.scene.say(|| "kraft.version is 1".to_owned());
             }
             self.scene.rt.sleep(BETWEEN).await;
@@ -48,10 +48,10 @@ impl Client {
                 let (voter_id, voter_directory_id) = *self.rng.pick(&voters);
                 let request =
                     RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };
-                let answer = self.ask(0, &request, |cur, version| {
+                let response = self.call(0, &request, |cur, version| {
                     Ok(ErrorCode(RemoveRaftVoterResponse::decode(cur, version)?.error_code))
                 });
-                let code = answer.await;
+                let code = response.await;
                 return self.scene.say(|| format!("remove voter {voter_id}: {code:?}"));
             }
             self.scene.rt.sleep(BETWEEN).await;
@@ -81,14 +81,14 @@ impl Client {
             .await
             .iter()
             .find(|(voter, directory)| *voter == id && !directory.is_zero())?;
-        let answer = self
-            .ask(2, &describe_quorum(), |cur, version| {
-                let answer = DescribeQuorumResponse::decode(cur, version)?;
-                let node = answer.nodes.iter().find(|node| node.node_id == id);
+        let response = self
+            .call(2, &describe_quorum(), |cur, version| {
+                let response = DescribeQuorumResponse::decode(cur, version)?;
+                let node = response.nodes.iter().find(|node| node.node_id == id);
                 Ok(node.and_then(|node| node.listeners.first()).map(|listener| listener.port))
             })
             .await;
-        answer.flatten()
+        response.flatten()
     }
 
     /// The voters' ids and directory ids; empty if there is no response.
@@ -100,9 +100,9 @@ impl Client {
     async fn voters_with(&mut self, is_wanted: fn(Uuid, i64) -> bool) -> Vec<(i32, Uuid)> {
         let request = describe_quorum();
         self.turn_to_any();
-        let answer = self.ask(2, &request, |cur, version| {
-            let answer = DescribeQuorumResponse::decode(cur, version)?;
-            let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let response = self.call(2, &request, |cur, version| {
+            let response = DescribeQuorumResponse::decode(cur, version)?;
+            let part = response.topics.first().and_then(|topic| topic.partitions.first());
             Ok(part.map(|part| {
                 let voters = part.current_voters.iter();
                 let voters =
@@ -110,7 +110,7 @@ impl Client {
                 voters.map(|voter| (voter.replica_id, voter.replica_directory_id)).collect()
             }))
         });
-        answer.await.flatten().unwrap_or_default()
+        response.await.flatten().unwrap_or_default()
     }
 }
 

@@ -52,11 +52,11 @@ impl Client {
             self.turn_to_leader(*first).await;
         }
         let first = wish.places.first().map(|(place, _)| *place);
-        let asked = wish
+        let requested = wish
             .places
             .iter()
             .filter(|(place, _)| first.is_none_or(|first| self.have_one_leader(first, *place)));
-        let topics = asked.map(|(place, from)| {
+        let topics = requested.map(|(place, from)| {
             let part = FetchPartition {
                 partition: place.partition,
                 current_leader_epoch: self.known_epoch(wish, *place),
@@ -75,12 +75,12 @@ impl Client {
             ..FetchRequest::default()
         };
         let sent = self.scene.now();
-        let raw = self.ask(version, &request, raw_parts).await?;
+        let raw = self.call(version, &request, raw_parts).await?;
         let mut parts = Vec::new();
         for raw in raw {
             let from = wish.places.iter().find(|(place, _)| *place == raw.place);
             let Some(&(_, from)) = from else {
-                self.scene.violate("alive", format!("{} was not asked for", raw.place));
+                self.scene.violate("alive", format!("{} was not requested", raw.place));
                 continue;
             };
             let known_epoch = self.known_epoch(wish, raw.place);

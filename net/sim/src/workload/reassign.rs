@@ -29,10 +29,10 @@ pub(crate) async fn run(mut client: Client) {
         };
         client.turn_to_any();
         // The result is ignored: the audit reads whichever replicas the partition has in the end.
-        let asked = client.ask(1, &request, |cur, version| {
+        let requested = client.call(1, &request, |cur, version| {
             AlterPartitionReassignmentsResponse::decode(cur, version).map(drop)
         });
-        asked.await;
+        requested.await;
         client.back_off().await;
     }
 }

@@ -91,7 +91,7 @@ impl Client {
             validate_only: false,
         };
         self.turn_to_any();
-        let response = self.ask(1, &request, |cur, version| {
+        let response = self.call(1, &request, |cur, version| {
             let response = IncrementalAlterConfigsResponse::decode(cur, version)?;
             Ok(response.responses.first().map(|it| ErrorCode(it.error_code)))
         });
@@ -163,7 +163,7 @@ impl Client {
         loop {
             #[expect(clippy::redundant_closure, reason = "the function fits only one lifetime")]
             let response =
-                self.ask(0, &request, |cur, version| ManageTierResponse::decode(cur, version));
+                self.call(0, &request, |cur, version| ManageTierResponse::decode(cur, version));
             match response.await {
                 Some(it) if it.error_code != 0 => {
                     let why = it.error_message.unwrap_or_default();

@@ -146,7 +146,7 @@ impl<'a> Application<'a> {
 
     /// The first response of a join address that names its cluster.
     pub(super) async fn look_up(&self) -> Result<(Endpoint, Welcome), Setback> {
-        let ask = |via: Endpoint| async move {
+        let send_request = |via: Endpoint| async move {
             match member::send(&self.brokers, &via, None, &Applicant::default()).await {
                 Ok(Some(Welcome { cluster_id, outcome: Err(failure), .. }))
                     if cluster_id.is_empty() =>
@@ -161,10 +161,10 @@ impl<'a> Application<'a> {
                 Err(error) => Err(no_response(&error)),
             }
         };
-        let mut asked: FuturesUnordered<_> =
-            self.config.join_addresses().into_iter().map(ask).collect();
+        let mut requested: FuturesUnordered<_> =
+            self.config.join_addresses().into_iter().map(send_request).collect();
         let mut setbacks = Vec::new();
-        while let Some(outcome) = asked.next().await {
+        while let Some(outcome) = requested.next().await {
             match outcome {
                 Ok(found) => return Ok(found),
                 Err(setback) => setbacks.push(setback),

@@ -77,7 +77,7 @@ pub(super) async fn reject_running_cluster(
     let peers = Peers::new(rt, config.node_id.to_string(), way);
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
     let probes = config.bootstrap_servers().iter().map(async |server| {
-        let frame = peers.ask(server, &request, TIMEOUT).await.ok()?;
+        let frame = peers.call(server, &request, TIMEOUT).await.ok()?;
         let response = frame.read::<DescribeClusterResponse<'_>>().ok()?;
         (response.controller_id >= 0 && Some(response.cluster_id) == cluster_id).then_some(server)
     });
@@ -121,7 +121,7 @@ async fn active_controller(peers: &Peers, server: &Endpoint, cluster_id: &str) -
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
         let (cluster_id, topics) = (Some(cluster_id), vec![topic].into());
         let request = FetchRequest { cluster_id, max_bytes: 1, topics, ..Default::default() };
-        let frame = peers.ask(&at, &request, TIMEOUT).await.ok()?;
+        let frame = peers.call(&at, &request, TIMEOUT).await.ok()?;
         let response = frame.read::<FetchResponse<'_>>().ok()?;
         let part = response.responses.first()?.partitions.first()?;
         if ErrorCode(part.error_code) == ErrorCode::NONE {
@@ -147,7 +147,7 @@ fn remedy(config: &Config) -> String {
 
 async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, String> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let frame = peers.ask(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
+    let frame = peers.call(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
     let response =
         frame.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
     match ErrorCode(response.error_code) {

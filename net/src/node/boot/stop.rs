@@ -92,7 +92,7 @@ async fn hand_over(core: &ApiCore, roles: &Roles) {
 async fn call_all<C: Serve<ApiCore, NodeCalls>>(
     core: &Rc<ApiCore>,
     call: impl Fn() -> C,
-) -> Vec<Result<C::Answer, CallError>> {
+) -> Vec<Result<C::Response, CallError>> {
     let ids: Vec<CoreId> = core.mesh.cores().collect();
     join_all(ids.into_iter().map(|id| core.call(id, call()))).await
 }

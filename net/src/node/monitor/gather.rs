@@ -41,8 +41,8 @@ pub(crate) async fn serve_reports(
     let lags = Rc::new(lag::Kept::new(&core));
     let sampler = Rc::new(Cell::new(Some(Sampler::new(&core))));
     while let Some(request) = admin_requests.recv().await {
-        let (counts, answer) = match request {
-            NodeRequest::Report { counts, answer } => (counts, answer),
+        let (counts, response) = match request {
+            NodeRequest::Report { counts, response } => (counts, response),
             NodeRequest::Sample { done } => {
                 if serving.get() && core.node.config.roles().broker && !core.is_draining() {
                     let sampling = sample(Rc::clone(&core), Rc::clone(&sampler), done);
@@ -52,7 +52,7 @@ pub(crate) async fn serve_reports(
             }
         };
         // Skip the work if the HTTP client has disconnected.
-        if answer.is_disconnected() {
+        if response.is_disconnected() {
             continue;
         }
         // A task for each, so that no probe waits for a scrape. They stay few: each ends by its timeouts,
@@ -63,7 +63,7 @@ pub(crate) async fn serve_reports(
             if counts {
                 survey(&own, &mut report, &lags).await;
             }
-            drop(answer.try_send(report));
+            drop(response.try_send(report));
         };
         core.rt.spawn("report", reporting).detach();
     }

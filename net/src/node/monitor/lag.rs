@@ -215,7 +215,7 @@ async fn date(
     let request = FetchRequest { max_bytes: 1, topics: vec![wanted].into(), ..Default::default() };
     let leader = leaders.leader(key)?;
     let frame =
-        leaders.peers.ask(&core.peers.broker_endpoint(leader)?, &request, TIMEOUT).await.ok()?;
+        leaders.peers.call(&core.peers.broker_endpoint(leader)?, &request, TIMEOUT).await.ok()?;
     let response = frame.read::<FetchResponse<'_>>().ok()?;
     let data = response.responses.first()?.partitions.first()?;
     if ErrorCode(data.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {

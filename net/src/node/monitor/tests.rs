@@ -15,7 +15,7 @@ const WIDE: Limits = Limits { topics: 100, lags: 100 };
 
 /// Requests a full report from a simulated node.
 fn report(whole: &Whole) -> Report {
-    whole.ask(true).expect("the node answers")
+    whole.call(true).expect("the node responds")
 }
 
 async fn request_unknown_topic(client: &mut Client) {
@@ -25,7 +25,7 @@ async fn request_unknown_topic(client: &mut Client) {
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    client.ask(ApiKey::Metadata, 9, &request, |_| ()).await.expect("answered");
+    client.call(ApiKey::Metadata, 9, &request, |_| ()).await.expect("a response");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn topics_beyond_the_limit_are_added_up_and_those_shown_stay() {
 #[test]
 fn a_node_is_ready_while_it_serves() {
     let mut whole = Whole::start(33, 3, &[]);
-    let report = whole.ask(false).expect("the node answers");
+    let report = whole.call(false).expect("the node responds");
     assert_eq!(report.phase, Phase::Serving);
     assert_eq!(health::missing(&report), Vec::<String>::new());
     assert!(report.cores.iter().all(|shot| shot.as_ref().is_some_and(|s| s.counts.is_none())));
@@ -111,7 +111,7 @@ fn a_node_is_ready_while_it_serves() {
 fn a_starting_node_reports_that_it_is_starting() {
     let mut whole = Whole::new(34, 2, &[]);
     assert!(!whole.boot_for(1));
-    let report = whole.ask(false).expect("the node answers before it serves");
+    let report = whole.call(false).expect("the node responds before it serves");
     assert_eq!(report.phase, Phase::Starting);
     assert!(health::missing_for_life(&report).is_empty());
     assert_eq!(health::missing(&report), ["it is starting: its logs are being recovered"]);

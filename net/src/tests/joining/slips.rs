@@ -353,8 +353,9 @@ fn a_leader_whose_log_is_past_its_epoch_reports_that() {
         let request = DescribeFactsRequest { sections: section::REPLICAS, ..Default::default() };
         machines.run(async move {
             let mut client = Client::connect(&rt, addr).await;
-            let facts = client
-                .ask(ApiKey::DescribeFacts, 0, &request, |it| DescribeFactsResponse::decode(it, 0));
+            let facts = client.call(ApiKey::DescribeFacts, 0, &request, |it| {
+                DescribeFactsResponse::decode(it, 0)
+            });
             facts.await.expect("a response").expect("valid").replicas.remove(0).error
         })
     };
@@ -478,7 +479,7 @@ fn a_port_with_logins_believes_no_caller() {
             leader_endpoints: vec![leader].into(),
             ..Default::default()
         };
-        Client::connect(&rt, port).await.ask(ApiKey::BeginQuorumEpoch, 1, &request, |_| ()).await
+        Client::connect(&rt, port).await.call(ApiKey::BeginQuorumEpoch, 1, &request, |_| ()).await
     });
     assert_eq!(response, None);
     // A node that believed it would try to log in at that address for ever.

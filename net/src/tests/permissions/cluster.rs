@@ -147,7 +147,7 @@ impl Cluster {
             });
             let request = CreateAclsRequest { creations: creations.collect() };
             let mut admin = log_in(&rt, addr, "admin").await;
-            let created = admin.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+            let created = admin.call(ApiKey::CreateAcls, 3, &request, |cur| {
                 let response = CreateAclsResponse::decode(cur, 3).expect("a response");
                 response.results.iter().filter(|result| result.error_code == 0).count()
             });
@@ -223,10 +223,10 @@ pub(crate) fn allow(
 pub(crate) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
     let mut client = Client::connect(rt, addr).await;
     let handshake = SaslHandshakeRequest { mechanism: "PLAIN" };
-    client.ask(ApiKey::SaslHandshake, 1, &handshake, |_| ()).await.expect("a response");
+    client.call(ApiKey::SaslHandshake, 1, &handshake, |_| ()).await.expect("a response");
     let message = format!("\0{user}\0secret");
     let request = SaslAuthenticateRequest { auth_bytes: message.as_bytes() };
-    let code = client.ask(ApiKey::SaslAuthenticate, 1, &request, |cur| {
+    let code = client.call(ApiKey::SaslAuthenticate, 1, &request, |cur| {
         SaslAuthenticateResponse::decode(cur, 1).expect("a response").error_code
     });
     assert_eq!(code.await, Some(0), "{user} logs in");
@@ -239,7 +239,7 @@ pub(crate) async fn find_coordinator(rt: &Rt, client: &mut Client, key_type: i8)
     let request = FindCoordinatorRequest { key: "t", key_type, ..Default::default() };
     let mut last = ErrorCode::NONE;
     for _ in 0..100 {
-        let found = client.ask(ApiKey::FindCoordinator, 2, &request, |cur| {
+        let found = client.call(ApiKey::FindCoordinator, 2, &request, |cur| {
             let response = FindCoordinatorResponse::decode(cur, 2).expect("a response");
             (ErrorCode(response.error_code), response.node_id)
         });

@@ -64,7 +64,7 @@ async fn commit_a_transaction(rt: &Rt, brokers: Vec<SocketAddr>) {
     let topic =
         CreatableTopic { name, num_partitions, replication_factor: 3, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    clients[0].ask(ApiKey::CreateTopics, 5, &request, |_| ()).await.expect("a response");
+    clients[0].call(ApiKey::CreateTopics, 5, &request, |_| ()).await.expect("a response");
     // At least one of these two is not the active controller.
     find_coordinator(rt, &mut clients[0], 0).await;
     let coordinator = find_coordinator(rt, &mut clients[1], 1).await as usize - 1;
@@ -75,7 +75,7 @@ async fn commit_a_transaction(rt: &Rt, brokers: Vec<SocketAddr>) {
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    let producer = clients[coordinator].ask(ApiKey::InitProducerId, 4, &request, |cur| {
+    let producer = clients[coordinator].call(ApiKey::InitProducerId, 4, &request, |cur| {
         let response = InitProducerIdResponse::decode(cur, 4).expect("a response");
         assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
         (response.producer_id, response.producer_epoch)
@@ -95,7 +95,7 @@ async fn commit_a_transaction(rt: &Rt, brokers: Vec<SocketAddr>) {
     assert_eq!(leaders.len(), PARTITIONS as usize);
     assert!(leaders.iter().any(|(_, broker)| *broker != coordinator));
     let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true };
-    let ended = clients[coordinator].ask(ApiKey::EndTxn, 5, &request, |cur| {
+    let ended = clients[coordinator].call(ApiKey::EndTxn, 5, &request, |cur| {
         ErrorCode(EndTxnResponse::decode(cur, 5).expect("a response").error_code)
     });
     assert_eq!(ended.await, Some(ErrorCode::NONE));
@@ -128,7 +128,7 @@ async fn produce(client: &mut Client, index: i32, (id, epoch): (i64, i16)) -> Er
         timeout_ms: 30_000,
         topic_data: vec![topic].into(),
     };
-    let code = client.ask(ApiKey::Produce, 12, &request, |cur| {
+    let code = client.call(ApiKey::Produce, 12, &request, |cur| {
         let response = ProduceResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("one topic");
         ErrorCode(topic.partition_responses.first().expect("one partition").error_code)
@@ -141,7 +141,7 @@ async fn last_stable(client: &mut Client, partition_index: i32) -> i64 {
     let topics = vec![ListOffsetsTopic { name: "t", partitions: vec![latest].into() }].into();
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics, ..Default::default() };
-    let offset = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
+    let offset = client.call(ApiKey::ListOffsets, 7, &request, |cur| {
         let response = ListOffsetsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("one topic");
         topic.partitions.first().expect("one partition").offset

@@ -76,7 +76,7 @@ impl Request {
             request_principal: Some(&principal),
             client_host_address: &[192, 0, 2, 1],
         };
-        let response = broker.ask(ApiKey::Envelope, 0, &envelope, |cur| {
+        let response = broker.call(ApiKey::Envelope, 0, &envelope, |cur| {
             let response = EnvelopeResponse::decode(cur, 0).expect("a response");
             let inner = response.response_data.filter(|_| response.error_code == 0);
             inner.map(|bytes| self.read(bytes)).ok_or(ErrorCode(response.error_code))

@@ -60,7 +60,7 @@ fn a_pattern_matches_only_topics_that_the_member_may_describe() {
             ..Default::default()
         };
         for _ in 0..20 {
-            let outcome = alice.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+            let outcome = alice.call(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
                 let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
                 assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
                 let topics = response.assignment.map(|it| it.topic_partitions).unwrap_or_default();
@@ -85,7 +85,7 @@ fn the_cursor_skips_topics_that_the_client_may_not_describe() {
         let request =
             DescribeTopicPartitionsRequest { response_partition_limit: 1, ..Default::default() };
         let mut alice = log_in(&rt, addr, "alice").await;
-        let next = alice.ask(ApiKey::DescribeTopicPartitions, 0, &request, |cur| {
+        let next = alice.call(ApiKey::DescribeTopicPartitions, 0, &request, |cur| {
             let response = DescribeTopicPartitionsResponse::decode(cur, 0).expect("a response");
             response.next_cursor.map(|cursor| cursor.topic_name.to_owned())
         });
@@ -116,7 +116,7 @@ fn a_replica_id_alone_does_not_lift_a_quota() {
         let entries = vec![EntryData { entity, ops }].into();
         let request = AlterClientQuotasRequest { entries, validate_only: false };
         let mut admin = log_in(&rt, addr, "admin").await;
-        admin.ask(ApiKey::AlterClientQuotas, 1, &request, |_| ()).await.expect("a response");
+        admin.call(ApiKey::AlterClientQuotas, 1, &request, |_| ()).await.expect("a response");
         let fetch = Request::new(ApiKey::Fetch, 12, &[("replica_id", Number(7))]);
         let alice = log_in(&rt, addr, "alice").await;
         fetch.send(&alice).await.expect("a response");
@@ -179,7 +179,7 @@ fn a_broker_checks_new_key_stores_and_forwards_the_rest() {
         let request =
             IncrementalAlterConfigsRequest { resources: (&resources).into(), validate_only: false };
         let alter = async |mut client: Client| {
-            let codes = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+            let codes = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
                 let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
                 let all = response.responses.iter();
                 all.map(|it| format!("{} {}", it.resource_name, it.error_code)).collect::<Vec<_>>()

@@ -166,7 +166,7 @@ async fn prepare(rt: &Rt, addr: SocketAddr) -> Uuid {
     let committed = Request::new(ApiKey::OffsetCommit, 5, fields).send(&admin).await;
     assert_eq!(committed.expect("a response").errors, []);
     let all = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    let id = admin.ask(ApiKey::Metadata, 12, &all, |cur| {
+    let id = admin.call(ApiKey::Metadata, 12, &all, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let found = response.topics.iter().find(|topic| topic.name == Some("t"));
         found.expect("it was created").topic_id

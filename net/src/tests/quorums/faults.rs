@@ -48,7 +48,7 @@ impl Controllers {
             let request =
                 UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates, validate_only: false };
             let mut client = Client::connect(&rt, addrs[leader]).await;
-            let code = client.ask(ApiKey::UpdateFeatures, 2, &request, |cur| {
+            let code = client.call(ApiKey::UpdateFeatures, 2, &request, |cur| {
                 UpdateFeaturesResponse::decode(cur, 2).expect("a response").error_code
             });
             code.await
@@ -331,7 +331,7 @@ fn a_voter_whose_connections_are_refused_unseats_nobody() {
     let before = controllers.epoch(leader);
     let nodes = &controllers.nodes;
     for to in [leader, other] {
-        controllers.world.refuse(nodes[rejected], nodes[to]);
+        controllers.world.reject(nodes[rejected], nodes[to]);
         controllers.world.reset_connections(nodes[rejected], nodes[to]);
         controllers.world.run_for(Duration::from_secs(10));
         assert_eq!([leader, rejected].map(|node| controllers.epoch(node)), [before; 2]);

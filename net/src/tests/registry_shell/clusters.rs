@@ -233,7 +233,7 @@ fn calls_have_the_acls_of_their_connection_and_nodes_need_only_cluster_action() 
         cluster.run(async move |rt| {
             let request = SchemaRegistryRequest { method, target, body: body.as_bytes() };
             let mut client = log_in(&rt, addr, "alice").await;
-            let status = client.ask(ApiKey::SchemaRegistry, 0, &request, |cur| {
+            let status = client.call(ApiKey::SchemaRegistry, 0, &request, |cur| {
                 SchemaRegistryResponse::decode(cur, 0).expect("valid").status
             });
             status.await.expect("a response")

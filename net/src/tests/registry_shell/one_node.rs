@@ -35,7 +35,7 @@ async fn append(
     let batch = &noop()[..];
     let request =
         AppendSchemasRequest { topic_id, leader_epoch, end_offset, batch, ..Default::default() };
-    let code = client.ask(ApiKey::AppendSchemas, 0, &request, |cur| {
+    let code = client.call(ApiKey::AppendSchemas, 0, &request, |cur| {
         AppendSchemasResponse::decode(cur, 0).expect("valid").error_code
     });
     ErrorCode(code.await.expect("a response"))
@@ -44,7 +44,7 @@ async fn append(
 async fn delete_topic(client: &mut Client) {
     let topics = vec![DeleteTopicState { name: Some("_schemas"), ..Default::default() }].into();
     let request = DeleteTopicsRequest { topics, ..Default::default() };
-    client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await.expect("a response");
+    client.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await.expect("a response");
 }
 
 #[test]

@@ -220,7 +220,7 @@ fn the_letters_of_a_deleted_group_are_given_up() {
         let partitions = vec![PartitionData { partition: 0 }].into();
         let topics = vec![DeleteStateData { topic_id, partitions }].into();
         let request = DeleteShareGroupStateRequest { group_id: "g", topics };
-        site.client().await.ask(ApiKey::DeleteShareGroupState, 0, &request, |_| ()).await;
+        site.client().await.call(ApiKey::DeleteShareGroupState, 0, &request, |_| ()).await;
         site.rt.sleep(11 * SECOND).await;
     });
     assert_eq!(
@@ -241,7 +241,7 @@ fn a_record_that_is_too_large_or_deleted_gets_a_letter_without_its_copy() {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }].into();
         let topics = vec![DeleteRecordsTopic { name: "t", partitions }].into();
         let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
-        site.client().await.ask(ApiKey::DeleteRecords, 2, &request, |_| ()).await;
+        site.client().await.call(ApiKey::DeleteRecords, 2, &request, |_| ()).await;
         site.create("dlq.g", 1, &[ENABLED, ("max.message.bytes", "1000")]).await;
         let letters = site.letters(0).await;
         let first = [None, Some("before"), None, Some(large.as_str())];

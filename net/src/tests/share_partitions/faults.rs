@@ -80,7 +80,7 @@ fn a_deleted_topic_ends_its_share_partitions() {
             site.rt.sleep(SECOND).await;
             let topics = vec![DeleteTopicState { name: Some("t"), ..Default::default() }].into();
             let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() };
-            site.client().await.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await
+            site.client().await.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await
         };
         assert_eq!(join(member.fetch(&[]), deleting).await.0.errors.len(), 1);
         site.rt.sleep(SECOND).await;
@@ -114,7 +114,7 @@ fn a_new_leader_continues_from_the_stored_state() {
         let topics =
             vec![ReassignableTopic { name: "t", partitions: vec![partition].into() }].into();
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-        site.client().await.ask(ApiKey::AlterPartitionReassignments, 0, &request, |_| ()).await;
+        site.client().await.call(ApiKey::AlterPartitionReassignments, 0, &request, |_| ()).await;
         rt.sleep(2 * SECOND).await;
         let fetched = old.fetch(&[(0, 0, 0, ACCEPT)]).await;
         let moved = vec![ErrorCode::NOT_LEADER_OR_FOLLOWER];

@@ -115,7 +115,7 @@ impl Member {
             ..self.limits.clone()
         };
         let version = self.version;
-        let fetched = self.client.ask(ApiKey::ShareFetch, version, &request, |cur| {
+        let fetched = self.client.call(ApiKey::ShareFetch, version, &request, |cur| {
             summarize(&ShareFetchResponse::decode(cur, version).expect("a response"))
         });
         let fetched = fetched.await.expect("a response");
@@ -153,7 +153,7 @@ impl Member {
             topics: vec![topic].into(),
         };
         let version = self.version;
-        let codes = self.client.ask(ApiKey::ShareAcknowledge, version, &request, |cur| {
+        let codes = self.client.call(ApiKey::ShareAcknowledge, version, &request, |cur| {
             let response = ShareAcknowledgeResponse::decode(cur, version).expect("a response");
             let partitions = response.responses.iter().flat_map(|topic| topic.partitions.to_vec());
             (response.error_code, partitions.map(|it| it.error_code).find(|code| *code != 0))
@@ -211,7 +211,7 @@ fn summarize(response: &ShareFetchResponse<'_>) -> Fetched {
 async fn topic_id(client: &mut Client) -> Uuid {
     let topic = MetadataRequestTopic { name: Some("t"), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
-    let id = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let id = client.call(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         response.topics.first().expect("one topic").topic_id
     });
@@ -234,11 +234,11 @@ pub(super) async fn initialize(
             let coordinator_keys = vec![key.as_str()].into();
             let find =
                 FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() };
-            client.ask(ApiKey::FindCoordinator, 6, &find, |_| ()).await.expect("a response");
+            client.call(ApiKey::FindCoordinator, 6, &find, |_| ()).await.expect("a response");
             let partitions = vec![PartitionData { partition, state_epoch, start_offset }].into();
             let topics = vec![InitializeStateData { topic_id, partitions }].into();
             let request = InitializeShareGroupStateRequest { group_id: "g", topics };
-            let code = client.ask(ApiKey::InitializeShareGroupState, 0, &request, |cur| {
+            let code = client.call(ApiKey::InitializeShareGroupState, 0, &request, |cur| {
                 let response =
                     InitializeShareGroupStateResponse::decode(cur, 0).expect("a response");
                 response
@@ -267,7 +267,7 @@ pub(super) async fn configure(client: &mut Client, keys: &[(&str, &str)]) {
         AlterConfigsResource { resource_type: 32, resource_name: "g", configs: configs.collect() };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
-    let code = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let code = client.call(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         response.responses.first().expect("one resource").error_code
     });

@@ -73,7 +73,7 @@ impl Site {
 
 /// The sum of a metric of share partitions over all cores.
 fn metric(node: &Whole, name: &str) -> i64 {
-    let cores = node.ask(true).expect("a report").cores.into_iter().flatten();
+    let cores = node.call(true).expect("a report").cores.into_iter().flatten();
     let snapshots = |counts: Box<Counts>| {
         counts.share.groups.into_iter().map(|(_, it)| it).chain([counts.share.totals, counts.mesh])
     };

@@ -29,7 +29,7 @@ impl Site {
     async fn starts(&self, groups: Vec<RequestGroup<'static>>) -> Vec<Vec<i64>> {
         let request = DescribeShareGroupOffsetsRequest { groups: groups.into() };
         let mut client = self.client().await;
-        let starts = client.ask(ApiKey::DescribeShareGroupOffsets, 0, &request, |cur| {
+        let starts = client.call(ApiKey::DescribeShareGroupOffsets, 0, &request, |cur| {
             let response = DescribeShareGroupOffsetsResponse::decode(cur, 0).expect("a response");
             let mut starts = Vec::new();
             for group in &response.groups {
@@ -65,7 +65,7 @@ fn a_fetch_that_waits_for_its_minimum_of_bytes_skips_deleted_records() {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }].into();
         let topics = vec![DeleteRecordsTopic { name: "t", partitions }].into();
         let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
-        site.client().await.ask(ApiKey::DeleteRecords, 2, &request, |_| ()).await;
+        site.client().await.call(ApiKey::DeleteRecords, 2, &request, |_| ()).await;
         let mut member = site.member("a").await;
         (member.limits.min_bytes, member.limits.max_wait_ms) = (100, 3_000);
         let meanwhile = async {

@@ -27,7 +27,7 @@ fn after_loss(start_offset: i64, accepted: &'static [(i64, i64)], new: usize) ->
         let mut member = site.member("a").await;
         let topics = vec![WriteStateData { topic_id: member.topic, partitions: vec![data].into() }];
         let request = WriteShareGroupStateRequest { group_id: "g", topics: topics.into() };
-        member.client.ask(ApiKey::WriteShareGroupState, 1, &request, |_| ()).await;
+        member.client.call(ApiKey::WriteShareGroupState, 1, &request, |_| ()).await;
     });
     restart(&mut node);
     run(&node, async move |site| site.produce(0, 1, new).await);

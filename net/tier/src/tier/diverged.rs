@@ -81,7 +81,7 @@ pub(super) async fn epoch_ends(
     });
     let topic = OffsetForLeaderTopic { topic: &of.topic, partitions: partitions.collect() };
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic].into() };
-    let frame = peers.brokers.ask(&endpoint, &request, TIMEOUT).await.ok()?;
+    let frame = peers.brokers.call(&endpoint, &request, TIMEOUT).await.ok()?;
     let response: OffsetForLeaderEpochResponse<'_> = frame.read().ok()?;
     let found = response.topics.first()?.partitions.to_vec();
     let is_complete =

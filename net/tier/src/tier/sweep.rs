@@ -187,7 +187,7 @@ impl Sweeper {
 /// Sends a call to the core that owns the partition.
 async fn call_home<F: Floor, T, C>(core: &Rc<F>, key: PartitionKey, call: C) -> Result<T, String>
 where
-    C: Serve<F, Answer = Result<T, Failure>>,
+    C: Serve<F, Response = Result<T, Failure>>,
 {
     let home = core.partitions.home(key).ok_or("the partition has left this broker")?;
     let outcome = core.call(home.core, call).await.map_err(|error| error.to_string())?;

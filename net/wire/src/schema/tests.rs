@@ -48,7 +48,7 @@ fn fields_follow_the_version() {
 }
 
 #[test]
-fn a_value_the_version_cannot_say_is_refused_unless_ignorable() {
+fn a_value_the_version_cannot_say_is_rejected_unless_ignorable() {
     let gone = Sample { gone: 7, ..Sample::default() };
     assert_eq!(bytes_of(&gone, 2), Err(EncodeError::NotInVersion { field: "gone", version: 2 }));
     let parts = Sample { parts: Some(List::new()), ..Sample::default() };
@@ -99,7 +99,7 @@ fn a_tagged_field_must_fill_its_size() {
 }
 
 #[test]
-fn versions_outside_the_range_are_refused() {
+fn versions_outside_the_range_are_rejected() {
     let fault = DecodeFault::UnsupportedVersion { version: 6, min: 0, max: 5 };
     assert_eq!(Sample::decode(&mut Cursor::new(&[]), 6), Err(fault.into()));
     assert!(bytes_of(&Sample::default(), -1).is_err());

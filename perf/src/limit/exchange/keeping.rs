@@ -144,7 +144,7 @@ impl Keeper {
             let error = std::io::Error::from_raw_os_error(-done.result());
             ensure!(done.result() >= 0, "a disk write failed: {error}");
             let (start, is_durable) = (done.user_data() as usize / 2, done.user_data() % 2 == 1);
-            let asked = if is_durable {
+            let requested = if is_durable {
                 let ended = self.writing.iter_mut().find(|(range, _)| range.start == start);
                 ended.map(|(range, ended)| {
                     *ended = true;
@@ -155,7 +155,7 @@ impl Keeper {
                 ended.map(|ended| self.logging.swap_remove(ended).len())
             };
             let written = done.result() as usize;
-            ensure!(asked == Some(written), "the disk wrote only {written} B of {asked:?}");
+            ensure!(requested == Some(written), "the disk wrote only {written} B of {requested:?}");
         }
         let ended = self.writing.iter().take_while(|(_, ended)| *ended).count();
         self.writing.drain(..ended);

@@ -31,20 +31,20 @@ impl Member {
         Ok(encode_frame(&request, plan.versions.join, correlation)?.head.to_vec())
     }
 
-    pub(super) fn take_join(&mut self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
-        let answer = decode::<JoinGroupRequest<'_>>(answer, plan.versions.join)?;
-        let code = ErrorCode(answer.error_code);
+    pub(super) fn take_join(&mut self, plan: &MemberPlan, response: &[u8]) -> Result<Next> {
+        let response = decode::<JoinGroupRequest<'_>>(response, plan.versions.join)?;
+        let code = ErrorCode(response.error_code);
         if code == ErrorCode::MEMBER_ID_REQUIRED {
-            answer.member_id.clone_into(&mut self.id);
+            response.member_id.clone_into(&mut self.id);
             return Ok(Next::Send(Op::Join));
         }
         if !code.is_ok() {
-            return Ok(self.forgotten(answer.error_code));
+            return Ok(self.forgotten(response.error_code));
         }
-        answer.member_id.clone_into(&mut self.id);
-        self.epoch = answer.generation_id;
-        let members = answer.members.iter().map(|member| member.member_id.to_owned());
-        self.followers = if answer.leader == self.id { members.collect() } else { Vec::new() };
+        response.member_id.clone_into(&mut self.id);
+        self.epoch = response.generation_id;
+        let members = response.members.iter().map(|member| member.member_id.to_owned());
+        self.followers = if response.leader == self.id { members.collect() } else { Vec::new() };
         Ok(Next::Send(Op::Sync))
     }
 
@@ -71,14 +71,14 @@ impl Member {
         Ok(encode_frame(&request, plan.versions.sync, correlation)?.head.to_vec())
     }
 
-    pub(super) fn take_sync(&mut self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
-        let answer = decode::<SyncGroupRequest<'_>>(answer, plan.versions.sync)?;
-        match ErrorCode(answer.error_code) {
+    pub(super) fn take_sync(&mut self, plan: &MemberPlan, response: &[u8]) -> Result<Next> {
+        let response = decode::<SyncGroupRequest<'_>>(response, plan.versions.sync)?;
+        match ErrorCode(response.error_code) {
             code if code.is_ok() => {}
             ErrorCode::REBALANCE_IN_PROGRESS => return Ok(Next::Send(Op::Join)),
-            _ => return Ok(self.forgotten(answer.error_code)),
+            _ => return Ok(self.forgotten(response.error_code)),
         }
-        self.partitions = assigned(answer.assignment)?;
+        self.partitions = assigned(response.assignment)?;
         plan.owners[self.group as usize].take(self.number, &self.partitions);
         Ok(Next::Settled)
     }
@@ -93,12 +93,12 @@ impl Member {
         Ok(encode_frame(&request, plan.versions.heartbeat, correlation)?.head.to_vec())
     }
 
-    pub(super) fn take_heartbeat(&mut self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
-        let answer = decode::<HeartbeatRequest>(answer, plan.versions.heartbeat)?;
-        Ok(match ErrorCode(answer.error_code) {
+    pub(super) fn take_heartbeat(&mut self, plan: &MemberPlan, response: &[u8]) -> Result<Next> {
+        let response = decode::<HeartbeatRequest>(response, plan.versions.heartbeat)?;
+        Ok(match ErrorCode(response.error_code) {
             code if code.is_ok() => Next::AsBefore,
             ErrorCode::REBALANCE_IN_PROGRESS => Next::Send(Op::Join),
-            _ => self.forgotten(answer.error_code),
+            _ => self.forgotten(response.error_code),
         })
     }
 
@@ -113,13 +113,13 @@ impl Member {
         Ok(encode_frame(&request, plan.versions.leave, correlation)?.head.to_vec())
     }
 
-    pub(super) fn take_leave(&mut self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
-        let answer = decode::<LeaveGroupRequest<'_>>(answer, plan.versions.leave)?;
-        if !ErrorCode(answer.error_code).is_ok() {
-            return Ok(self.forgotten(answer.error_code));
+    pub(super) fn take_leave(&mut self, plan: &MemberPlan, response: &[u8]) -> Result<Next> {
+        let response = decode::<LeaveGroupRequest<'_>>(response, plan.versions.leave)?;
+        if !ErrorCode(response.error_code).is_ok() {
+            return Ok(self.forgotten(response.error_code));
         }
         self.id.clear();
-        self.leaves = None;
+        self.leave_at = None;
         Ok(Next::Send(Op::Join))
     }
 

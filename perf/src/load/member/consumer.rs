@@ -44,20 +44,20 @@ impl Member {
         &mut self,
         plan: &MemberPlan,
         op: Op,
-        answer: &[u8],
+        response: &[u8],
     ) -> Result<Next> {
         let version = plan.versions.consumer_heartbeat;
-        let answer = decode::<ConsumerGroupHeartbeatRequest<'_>>(answer, version)?;
-        if !ErrorCode(answer.error_code).is_ok() {
-            return Ok(Next::Lost(answer.error_code));
+        let response = decode::<ConsumerGroupHeartbeatRequest<'_>>(response, version)?;
+        if !ErrorCode(response.error_code).is_ok() {
+            return Ok(Next::Lost(response.error_code));
         }
         if op == Op::Leave {
             self.partitions.clear();
-            self.leaves = None;
+            self.leave_at = None;
             return Ok(Next::Send(Op::Join));
         }
-        self.epoch = answer.member_epoch;
-        let Some(assignment) = answer.assignment else { return Ok(Next::AsBefore) };
+        self.epoch = response.member_epoch;
+        let Some(assignment) = response.assignment else { return Ok(Next::AsBefore) };
         let topics = assignment.topic_partitions.iter();
         let now: BTreeSet<i32> = topics.flat_map(|topic| topic.partitions.to_vec()).collect();
         if now == self.partitions {

@@ -70,7 +70,7 @@ pub(crate) struct Member {
     /// Whether the next heartbeat reports the owned partitions.
     tells: bool,
     /// When the member is due to leave.
-    leaves: Option<u64>,
+    leave_at: Option<u64>,
     /// The members to assign partitions to, if this member is the group leader.
     followers: Vec<String>,
     /// Whether the member has left permanently.
@@ -125,7 +125,7 @@ impl Member {
             partitions: BTreeSet::new(),
             since: None,
             tells: false,
-            leaves: None,
+            leave_at: None,
             followers: Vec::new(),
             is_gone: false,
             commits: 0,
@@ -148,7 +148,7 @@ impl Members {
         let member = &mut self.members[number];
         self.plan.owners[member.group as usize].release(member.number, &member.partitions);
         member.partitions.clear();
-        (member.epoch, member.leaves) = (0, None);
+        (member.epoch, member.leave_at) = (0, None);
         member.since.get_or_insert(now);
         self.send(cx, number, Op::Join, now)
     }
@@ -186,7 +186,7 @@ impl Members {
         let spec = &self.plan.spec;
         let member = &self.members[number];
         // Commits continue independently of the member's other requests.
-        if op != Op::Commit && member.leaves.is_some_and(|at| at <= now) {
+        if op != Op::Commit && member.leave_at.is_some_and(|at| at <= now) {
             return self.send(cx, number, Op::Leave, now);
         }
         let interval = match op {
@@ -226,7 +226,7 @@ impl Members {
             cx.recorder.latency(since, now, 1);
         }
         if let Some(stay) = spec.stay.filter(|_| member.number == 0) {
-            member.leaves = Some(now + stay.ns());
+            member.leave_at = Some(now + stay.ns());
         }
         if spec.commit.is_some() {
             // Offset each timer by 1 ns, so that they are distinct keys in the set.
@@ -236,15 +236,15 @@ impl Members {
         }
     }
 
-    fn take(&mut self, number: usize, op: Op, answer: &[u8]) -> Result<Next> {
+    fn take(&mut self, number: usize, op: Op, response: &[u8]) -> Result<Next> {
         let (plan, member) = (&*self.plan, &mut self.members[number]);
         match (plan.spec.protocol, op) {
-            (_, Op::Commit) => member.take_commit(plan, answer),
-            (Protocol::Consumer, op) => member.take_consumer_heartbeat(plan, op, answer),
-            (Protocol::Classic, Op::Join) => member.take_join(plan, answer),
-            (Protocol::Classic, Op::Sync) => member.take_sync(plan, answer),
-            (Protocol::Classic, Op::Heartbeat) => member.take_heartbeat(plan, answer),
-            (Protocol::Classic, Op::Leave) => member.take_leave(plan, answer),
+            (_, Op::Commit) => member.take_commit(plan, response),
+            (Protocol::Consumer, op) => member.take_consumer_heartbeat(plan, op, response),
+            (Protocol::Classic, Op::Join) => member.take_join(plan, response),
+            (Protocol::Classic, Op::Sync) => member.take_sync(plan, response),
+            (Protocol::Classic, Op::Heartbeat) => member.take_heartbeat(plan, response),
+            (Protocol::Classic, Op::Leave) => member.take_leave(plan, response),
         }
     }
 
@@ -294,9 +294,9 @@ impl Member {
 
     /// Handles a commit response. Errors caused by a rebalance are left for the heartbeat to
     /// handle.
-    fn take_commit(&self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
-        let answer = decode::<OffsetCommitRequest<'_>>(answer, plan.versions.commit)?;
-        let partitions = answer.topics.iter().flat_map(|topic| topic.partitions.to_vec());
+    fn take_commit(&self, plan: &MemberPlan, response: &[u8]) -> Result<Next> {
+        let response = decode::<OffsetCommitRequest<'_>>(response, plan.versions.commit)?;
+        let partitions = response.topics.iter().flat_map(|topic| topic.partitions.to_vec());
         let mut failed = partitions.map(|part| part.error_code).filter(|code| *code != 0);
         Ok(match failed.find(|code| !is_rebalance_error(*code)) {
             Some(code) => Next::Lost(code),
@@ -339,17 +339,17 @@ impl Load for Members {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         cx: &mut Cx<'_>,
         link: usize,
         flight: Flight,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
     ) -> Result<()> {
         let op = Op::ALL[flight.tag as usize];
         let had = self.members[link].since.is_none();
-        let next = self.take(link, op, answer)?;
+        let next = self.take(link, op, response)?;
         let member = &mut self.members[link];
         if member.is_gone {
             return Ok(());
@@ -399,7 +399,7 @@ impl Load for Members {
 
     fn through(&mut self, _: &Cx<'_>) {}
 
-    fn unanswered(&mut self, _: usize, _: Flight) {}
+    fn on_no_response(&mut self, _: usize, _: Flight) {}
 
     fn close(self: Box<Self>) -> Books {
         Books::default()
@@ -418,8 +418,8 @@ fn is_rebalance_error(code: i16) -> bool {
     .contains(&ErrorCode(code))
 }
 
-fn decode<'a, Q: Request<'a>>(answer: &'a [u8], version: i16) -> Result<Q::Response<'a>> {
-    let mut cursor = Cursor::new(answer);
+fn decode<'a, Q: Request<'a>>(response: &'a [u8], version: i16) -> Result<Q::Response<'a>> {
+    let mut cursor = Cursor::new(response);
     ResponseHeader::decode(&mut cursor, Q::API, version)?;
     schema::decode(&mut cursor, version).context(Q::NAME)
 }

@@ -70,14 +70,14 @@ impl Group {
         }
         let topics =
             [TopicPartitions { topic_id: super::TOPIC_ID, partitions: (&partitions).into() }];
-        let answer = ConsumerGroupHeartbeatResponse {
+        let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id),
             member_epoch: 1,
             heartbeat_interval_ms: 3000,
             assignment: Some(Assignment { topic_partitions: (&topics).into() }),
             ..Default::default()
         };
-        put(&answer, w, version);
+        put(&response, w, version);
         Duration::ZERO
     }
 }

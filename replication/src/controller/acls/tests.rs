@@ -15,7 +15,7 @@ fn topic(name: &str, pattern_type: i8, user: &str) -> NewAcl {
 
 fn create(world: &mut World, acls: Vec<NewAcl>) -> Vec<Option<ErrorKind>> {
     let decision = world.turn(|controller, turn| controller.create_acls(turn, &CreateAcls(acls)));
-    decision.outcome.into_iter().map(|it| it.err().map(|refusal| refusal.kind)).collect()
+    decision.outcome.into_iter().map(|it| it.err().map(|rejection| rejection.kind)).collect()
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn entries_are_written_once() {
 }
 
 #[test]
-fn what_could_never_count_is_refused() {
+fn what_could_never_count_is_rejected() {
     let good = topic("t", LITERAL, "a");
     let wrong = [
         NewAcl { resource_name: String::new(), ..good.clone() },
@@ -41,8 +41,8 @@ fn what_could_never_count_is_refused() {
     ];
     let mut world = World::new(1);
     let outcomes = create(&mut world, [&wrong[..], &[good]].concat());
-    let refused = Some(ErrorKind::InvalidRequest);
-    assert_eq!(outcomes, [refused, refused, refused, refused, refused, refused, None]);
+    let rejected = Some(ErrorKind::InvalidRequest);
+    assert_eq!(outcomes, [rejected, rejected, rejected, rejected, rejected, rejected, None]);
 }
 
 #[test]

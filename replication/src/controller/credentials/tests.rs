@@ -20,7 +20,7 @@ fn remove(user: &str, mechanism: i8) -> CredentialChange {
 fn alter(world: &mut World, changes: Vec<CredentialChange>) -> Vec<(String, Option<ErrorKind>)> {
     let decision = world.controller.alter_credentials(&AlterCredentials(changes));
     let outcomes = decision.outcome.into_iter();
-    outcomes.map(|it| (it.user, it.result.err().map(|refusal| refusal.kind))).collect()
+    outcomes.map(|it| (it.user, it.result.err().map(|rejection| rejection.kind))).collect()
 }
 
 #[test]

@@ -12,7 +12,8 @@ fn change(entity: &[(&str, Option<&str>)], limits: &[(&str, Option<f64>)]) -> Qu
 fn alter(world: &mut World, changes: Vec<QuotaChange>) -> (Vec<Option<String>>, usize) {
     let request = AlterQuotas { changes, validate_only: false };
     let decision = world.controller.alter_quotas(&request);
-    let texts = decision.outcome.into_iter().map(|it| it.err().and_then(|refusal| refusal.message));
+    let texts =
+        decision.outcome.into_iter().map(|it| it.err().and_then(|rejection| rejection.message));
     (texts.collect(), decision.records.len())
 }
 
@@ -36,7 +37,7 @@ fn limits_come_and_go_and_are_written_once() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_alone() {
+fn what_cannot_be_is_rejected_alone() {
     let mut world = World::new(1);
     let rate = [("producer_byte_rate", Some(1.0))];
     let user = [("user", Some("u"))];

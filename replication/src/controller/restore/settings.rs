@@ -6,7 +6,7 @@ use crate::controller::acls::{CreateAcls, NewAcl};
 use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use crate::controller::credentials::{AlterCredentials, CredentialChange};
 use crate::controller::quotas::{AlterQuotas, QuotaChange};
-use crate::controller::{Controller, Decision, Refusal, Turn};
+use crate::controller::{Controller, Decision, Rejection, Turn};
 use crate::image::{ConfigResource, ResourceKind, ScramCredential};
 
 /// Why a setting was left out, if it was.
@@ -74,7 +74,7 @@ impl Controller {
     }
 }
 
-fn outcome(what: &str, all: impl IntoIterator<Item = Result<(), Refusal>>) -> Result<(), String> {
+fn outcome(what: &str, all: impl IntoIterator<Item = Result<(), Rejection>>) -> Result<(), String> {
     all.into_iter().collect::<Result<(), _>>().map_err(|why| format!("{what} is rejected: {why}"))
 }
 

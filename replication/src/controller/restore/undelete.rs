@@ -7,7 +7,7 @@ use wire::record::metadata::MetadataRecord;
 
 use super::{MALFORMED, RestoreStep, note, resource};
 use crate::controller::create::TOO_MANY;
-use crate::controller::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, Turn};
+use crate::controller::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Rejection, Turn};
 use crate::features::{GUARDED_TIERS, SERVES_TIERS};
 use crate::image::Image;
 
@@ -61,12 +61,12 @@ impl Controller {
         &mut self,
         turn: &mut Turn<'_>,
         request: &RestoreStep,
-    ) -> Result<Decision<Vec<String>>, Refusal> {
+    ) -> Result<Decision<Vec<String>>, Rejection> {
         let (Ok(source), [topic]) = (request.source.parse(), &request.topics[..]) else {
-            return Err(Refusal::new(ErrorKind::InvalidRequest, MALFORMED));
+            return Err(Rejection::new(ErrorKind::InvalidRequest, MALFORMED));
         };
         if topic.partitions.len() > NEW_PARTITIONS_MAX {
-            return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
+            return Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY));
         }
         let (source, copy) = (TopicId(source), TopicId(topic.topic_id));
         let undelete = Undelete { source, copy, name: topic.name.clone() };
@@ -85,15 +85,15 @@ impl Controller {
             }
             phase::UNDELETE_CREATED => {
                 let text = "a purge or another undelete of the topic has ended this one";
-                return Err(Refusal::new(ErrorKind::InvalidRequest, text));
+                return Err(Rejection::new(ErrorKind::InvalidRequest, text));
             }
             _ => Vec::from_iter(is_begun.then(|| undelete.removal())),
         };
         Ok(self.decide(records, rejections))
     }
 
-    fn check_undeletable(&self, undelete: &Undelete) -> Result<(), Refusal> {
-        let reject = |text: String| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+    fn check_undeletable(&self, undelete: &Undelete) -> Result<(), Rejection> {
+        let reject = |text: String| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         if let Some(topic) = self.image.topics().get(undelete.source) {
             return reject(format!("topic {} is not deleted", topic.name));
         }

@@ -72,7 +72,7 @@ fn a_newcomer_with_other_defaults_gets_no_replica_until_they_agree() {
     world.put(ConfigResource::cluster_default(), "odradek.balance.enable", "true");
     assert!(world.create(vec![topic("new", 8, -1)])[0].result.is_ok());
     for unfit in [topic("two", 1, 2), assigned("there", &[(0, &[2])])] {
-        assert!(world.refused(unfit).1.contains(&why));
+        assert!(world.rejected(unfit).1.contains(&why));
     }
     world.drive_to_rest(&mut driver);
     assert_eq!(world.holds(2), (0, 0));

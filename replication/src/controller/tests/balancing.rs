@@ -125,7 +125,7 @@ impl World {
 }
 
 #[test]
-fn nothing_moves_until_somebody_asks() {
+fn nothing_moves_without_a_request() {
     let (mut world, mut driver) = (World::grown(), Driver::default());
     world.drive_to_rest(&mut driver);
     assert_eq!(world.holds(4), (0, 0));

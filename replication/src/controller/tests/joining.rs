@@ -22,7 +22,7 @@ fn at(host: &str) -> Applicant {
 impl World {
     fn admit(&mut self, applicant: &Applicant) -> Result<i32, ErrorKind> {
         let outcome = self.turn(|c, turn| c.admit(turn, applicant, &[], &[])).outcome;
-        outcome.map(|admitted| admitted.id.0).map_err(|refusal| refusal.kind)
+        outcome.map(|admitted| admitted.id.0).map_err(|rejection| rejection.kind)
     }
 
     /// A cluster in which the members 1 and up are brokers and controllers, at the hosts h1 and up.

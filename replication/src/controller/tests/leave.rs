@@ -6,20 +6,20 @@ use super::super::notes::Note;
 use super::*;
 
 impl World {
-    fn set_cordon(&mut self, id: i32, value: Option<&str>) -> Result<(), Refusal> {
+    fn set_cordon(&mut self, id: i32, value: Option<&str>) -> Result<(), Rejection> {
         let operation = ("cordoned.log.dirs", i8::from(value.is_none()), value);
         let request = alter(ConfigResource::broker(BrokerId(id)), &[operation]);
         self.controller.alter_configs(&request).outcome.remove(0).result
     }
 
-    fn move_first(&mut self, topic: &str, to: &[i32]) -> Result<(), Refusal> {
+    fn move_first(&mut self, topic: &str, to: &[i32]) -> Result<(), Rejection> {
         let (topic, replicas) = (topic.to_owned(), Some(ids(to)));
         let partitions = vec![Reassign { topic, partition: PartitionId(0), replicas }];
         let request = AlterReassignments { partitions, allow_replication_factor_change: true };
         self.controller.alter_reassignments(&request).outcome.remove(0).result
     }
 
-    fn register_with(&mut self, id: i32, directory: Uuid) -> Result<i64, Refusal> {
+    fn register_with(&mut self, id: i32, directory: Uuid) -> Result<i64, Rejection> {
         let directories = vec![directory];
         let request = RegisterBroker { directories, ..Self::registration(id, 2, -1) };
         self.turn(|controller, turn| controller.register_broker(turn, &request)).outcome
@@ -32,8 +32,8 @@ fn assert_third_gets_nothing_new(world: &mut World) {
     let rejected = (ErrorKind::InvalidReplicaAssignment, text.to_owned());
     assert!(world.create(vec![topic("new", 6, 2)])[0].result.is_ok());
     assert!((0..6).all(|at| !world.partition("new", at).replicas.contains(&BrokerId(3))));
-    assert_eq!(world.refused(topic("wide", 1, 3)).0, ErrorKind::InvalidReplicationFactor);
-    assert_eq!(world.refused(assigned("manual", &[(0, &[1, 3])])), rejected);
+    assert_eq!(world.rejected(topic("wide", 1, 3)).0, ErrorKind::InvalidReplicationFactor);
+    assert_eq!(world.rejected(assigned("manual", &[(0, &[1, 3])])), rejected);
     assert_eq!(world.move_first("new", &[1, 3]).map_err(parts), Err(rejected.clone()));
     let assignments = Some(vec![ids(&[3, 1])]);
     let topics = vec![GrowTopic { name: "new".to_owned(), count: 7, assignments }];
@@ -77,7 +77,7 @@ fn a_removed_broker_returns_only_with_other_directories() {
     let mut world = World::new(3);
     assert!(world.create(vec![assigned("t", &[(0, &[1, 2])])])[0].result.is_ok());
     let remove = |world: &mut World, id| {
-        world.controller.remove_node(BrokerId(id)).outcome.map_err(|refusal| refusal.kind)
+        world.controller.remove_node(BrokerId(id)).outcome.map_err(|rejection| rejection.kind)
     };
     assert_eq!(remove(&mut world, 1), Err(ErrorKind::InvalidRequest), "the controller's own");
     assert_eq!(remove(&mut world, 2), Err(ErrorKind::InvalidReplicaAssignment));

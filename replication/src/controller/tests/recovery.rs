@@ -247,7 +247,7 @@ fn a_replica_in_the_lost_directory_stays_out_until_it_is_assigned_back() {
     let request =
         AlterPartition { broker: BrokerId(2), epoch: world.beat(2).epoch, partitions: vec![grow] };
     let outcome = world.controller.alter_partition(&request).outcome.expect("registered").remove(0);
-    assert_eq!(outcome.result, Err(Refusal::plain(ErrorKind::IneligibleReplica)));
+    assert_eq!(outcome.result, Err(Rejection::plain(ErrorKind::IneligibleReplica)));
     world.assign(2, directory::LOST);
     world.assign(3, directory::LOST);
     assert_eq!(world.leader(), None);

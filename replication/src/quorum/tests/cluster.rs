@@ -48,7 +48,7 @@ struct Node {
 }
 
 enum What {
-    Ask {
+    HostRequest {
         from: usize,
         to: usize,
         request: Request,
@@ -57,7 +57,7 @@ enum What {
         from: usize,
         to: usize,
         life: u32,
-        answer: Answer,
+        response: Response,
     },
     Fetch {
         from: usize,
@@ -312,12 +312,16 @@ impl World {
                 }
                 Effect::FindLeader => self.nodes[node].leader = None,
                 Effect::Send { to, request } => {
-                    self.send(node, index(to), What::Ask { from: node, to: index(to), request });
+                    self.send(
+                        node,
+                        index(to),
+                        What::HostRequest { from: node, to: index(to), request },
+                    );
                 }
-                Effect::Answer { to, answer } => {
+                Effect::Response { to, response } => {
                     let to = usize::try_from(to.0).expect("a node");
                     let life = self.nodes[to].life;
-                    self.send(node, to, What::Reply { from: node, to, life, answer });
+                    self.send(node, to, What::Reply { from: node, to, life, response });
                 }
                 Effect::SetTimer { timer, at } => {
                     let life = self.nodes[node].life;
@@ -394,14 +398,15 @@ impl World {
         };
         let committed = quorum.high_watermark().unwrap_or(Offset::ZERO);
         let records = log[end..].iter().take(20).cloned().collect();
-        let answer = What::Records { from: to, to: from, life, epoch, at: end, records, committed };
-        self.send(to, from, answer);
+        let response =
+            What::Records { from: to, to: from, life, epoch, at: end, records, committed };
+        self.send(to, from, response);
         Ok(())
     }
 
     fn fetch(&mut self, node: usize) {
         let (life, others) = (self.nodes[node].life, NODES as u64 - 1);
-        let asked = usize::try_from(self.random(others)).expect("few nodes");
+        let requested = usize::try_from(self.random(others)).expect("few nodes");
         let found = &self.nodes[node];
         let Some(quorum) = &found.quorum else { return };
         let (end, epoch) = (found.log.len(), quorum.epoch());
@@ -409,7 +414,7 @@ impl World {
         let to = match (quorum.state(), found.leader) {
             (State::Leader(_) | State::Resigned, _) => node,
             (_, Some((leader, _))) => index(leader),
-            (_, None) => (node + 1 + asked) % NODES,
+            (_, None) => (node + 1 + requested) % NODES,
         };
         if to != node {
             self.send(node, to, What::Fetch { from: node, to, epoch, end, last_epoch });
@@ -525,25 +530,25 @@ impl World {
         self.now = at;
         let lives = |node: usize, life: u32| self.nodes[node].life == life;
         match what {
-            What::Ask { from, to, request } => {
+            What::HostRequest { from, to, request } => {
                 let from = RequestId(u64::try_from(from).expect("few nodes"));
                 self.handle(to, Event::Received { id: from, request })
             }
-            What::Reply { from, to, life, answer } if lives(to, life) => {
-                self.handle(to, Event::Answered { from: id(from), answer })
+            What::Reply { from, to, life, response } if lives(to, life) => {
+                self.handle(to, Event::Responded { from: id(from), response })
             }
             What::Learned { to, life, known } if lives(to, life) => {
                 self.handle(to, Event::Learned(known))
             }
             What::Records { from, to, life, epoch, at, records, committed } if lives(to, life) => {
-                let answered = Known { epoch, leader: Some(id(from)) };
+                let responded = Known { epoch, leader: Some(id(from)) };
                 let known = self.nodes[to].quorum.as_ref().map(Quorum::known);
-                if known != Some(answered) {
-                    return self.handle(to, Event::Learned(answered));
+                if known != Some(responded) {
+                    return self.handle(to, Event::Learned(responded));
                 }
                 self.replicate(to, at, records)?;
                 let (leader, high_watermark) = (id(from), committed);
-                self.handle(to, Event::FetchAnswered { leader, epoch, high_watermark })
+                self.handle(to, Event::FetchResponded { leader, epoch, high_watermark })
             }
             What::Diverging { to, life, leader, epoch, end } if lives(to, life) => {
                 // The node follows another leader by now, or leads itself.

@@ -42,12 +42,12 @@ fn new_leader() -> Quorum {
 }
 
 fn fetch_response(high_watermark: i64) -> Event {
-    Event::FetchAnswered { leader: LEADER, epoch: EPOCH, high_watermark: Offset(high_watermark) }
+    Event::FetchResponded { leader: LEADER, epoch: EPOCH, high_watermark: Offset(high_watermark) }
 }
 
 fn respond(quorum: &mut Quorum, from: i32, vote: Vote) {
-    let answer = Answer { known: quorum.known(), fault: None, vote: Some(vote) };
-    quorum.handle(NOW, Event::Answered { from: BrokerId(from), answer });
+    let response = Response { known: quorum.known(), fault: None, vote: Some(vote) };
+    quorum.handle(NOW, Event::Responded { from: BrokerId(from), response });
 }
 
 /// Fires the election timer. Returns the number of pre-vote requests sent to node 2.
@@ -118,7 +118,7 @@ fn a_voter_that_downloads_a_snapshot_keeps_the_leader_in_office() {
 #[test]
 fn a_dynamic_voter_that_lost_its_log_has_no_vote_until_it_has_the_log_again() {
     let mut quorum = join(Recovered { loss: Some(Loss::Log), ..Recovered::default() });
-    assert!(!grants(&quorum.handle(NOW, asked_by(2, 0, false))), "it knows no voters yet");
+    assert!(!grants(&quorum.handle(NOW, requested_by(2, 0, false))), "it knows no voters yet");
     quorum.handle(NOW, Event::Learned(Known { epoch: EPOCH, leader: Some(LEADER) }));
     // The cluster began with this node alone.
     let mut set = format::own_voter_set(&config());
@@ -147,17 +147,17 @@ fn voters_that_lost_their_logs_begin_no_new_cluster() {
     let empty = Recovered { log_end: Offset::ZERO, last_epoch: 0, ..recovered(None) };
     let mut quorum = join(Recovered { loss: Some(Loss::Log), ..empty });
     for candidate in [2, 3, 2] {
-        assert!(!grants(&quorum.handle(NOW, asked_by(candidate, 0, true))));
+        assert!(!grants(&quorum.handle(NOW, requested_by(candidate, 0, true))));
     }
 }
 
 #[test]
 fn a_voter_that_lost_its_votes_votes_again_from_the_next_epoch_on() {
     let mut quorum = join(Recovered { loss: Some(Loss::Votes), ..recovered(None) });
-    assert!(!grants(&quorum.handle(NOW, asked_by(2, 100, true))));
-    assert!(!grants(&quorum.handle(NOW, asked_by(3, 100, false))), "it may have voted for 2");
+    assert!(!grants(&quorum.handle(NOW, requested_by(2, 100, true))));
+    assert!(!grants(&quorum.handle(NOW, requested_by(3, 100, false))), "it may have voted for 2");
     assert!(!quorum.is_blank());
-    assert!(grants(&quorum.handle(NOW, asked_by(3, 100, true))));
+    assert!(grants(&quorum.handle(NOW, requested_by(3, 100, true))));
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn a_leader_with_another_history_is_detected_by_its_batches() {
 #[test]
 fn the_only_voter_grants_no_vote() {
     for pre_vote in [true, false] {
-        assert!(!grants(&alone().handle(NOW, asked_by(2, 100, pre_vote))));
+        assert!(!grants(&alone().handle(NOW, requested_by(2, 100, pre_vote))));
     }
 }
 

@@ -85,7 +85,7 @@ impl Dev<'_> {
         let settings: Vec<_> = at_once.into_iter().chain(self.settings.iter().cloned()).collect();
         (1..=self.layout.nodes).try_for_each(|id| self.start(id, &settings))?;
         let mut deadline = None;
-        while self.interrupt.asked().is_none() {
+        while self.interrupt.requested().is_none() {
             while let Ok(Event::Printed(id, line)) = self.events.1.recv_timeout(POLL_INTERVAL) {
                 self.note(id, &line);
             }
@@ -156,7 +156,7 @@ impl Dev<'_> {
 
     /// Carries out commands, and reports on the nodes, until the user ends it.
     fn serve(&mut self) {
-        while self.interrupt.asked().is_none() {
+        while self.interrupt.requested().is_none() {
             match self.events.1.recv_timeout(POLL_INTERVAL) {
                 Ok(Event::Typed(line)) if matches!(line.trim(), "quit" | "exit" | "q") => return,
                 Ok(Event::Typed(line)) => self.obey(&line).unwrap_or_else(|why| say!("{why:#}")),

@@ -32,7 +32,7 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs) -> Result<()> {
     let mut plans = BTreeMap::new();
     for name in &names {
         let Some(target) = targets.get(name) else { continue };
-        refuse_active(groups, name)?;
+        reject_active(groups, name)?;
         let Plan { offsets, notes } = plan(groups, name, &scope, target)?;
         notes.iter().for_each(|note| eprintln!("odradek: {}", told(note)));
         plans.insert(name.clone(), offsets);
@@ -81,7 +81,7 @@ fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<S
 }
 
 /// Rejects a group with members, because they would not continue from the new offsets.
-fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
+fn reject_active(groups: &mut Groups, name: &str) -> Result<()> {
     let group = match groups.describe_any(name) {
         // The first commit creates the group.
         Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => return Ok(()),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use client::cluster::Cluster;
-use client::conn::{code_of, refused};
+use client::conn::{check_code, code_of};
 use client::drain::{Drain, PAUSE, ROUNDS_MAX, inspect};
 use client::executor::{self, note, say};
 use client::interrupt::Interrupt;
@@ -86,7 +86,7 @@ fn finish(cluster: &mut Cluster, drain: &Drain, interrupt: &Interrupt) -> Result
     let id = drain.order.node;
     let (mut deadline, mut removal, mut rounds) = (Instant::now() + TIMEOUT, Removal::of(id), 0);
     loop {
-        ensure!(removal.is_unregistered() || interrupt.asked().is_none(), "interrupted");
+        ensure!(removal.is_unregistered() || interrupt.requested().is_none(), "interrupted");
         let step = match removal.step(&inspect(cluster)?) {
             Err(why) => Err(Error::msg(why)),
             Ok(Step::HandOver(handover)) => hand_over(cluster, id, handover),
@@ -132,7 +132,8 @@ fn unregister(cluster: &mut Cluster, id: i32) -> Result<Option<bool>> {
     if ErrorCode(response.error_code) == ErrorCode::BROKER_ID_NOT_REGISTERED {
         return Ok(None);
     }
-    refused(response.error_code, response.error_message).context("cannot unregister the node")?;
+    check_code(response.error_code, response.error_message)
+        .context("cannot unregister the node")?;
     Ok(Some(response.for_good))
 }
 

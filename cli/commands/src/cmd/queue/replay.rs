@@ -18,7 +18,7 @@ pub(super) fn run(args: &ReplayArgs) -> Result<()> {
         skip_missing: args.skip_missing,
         execute: args.execute,
         connect: &|| args.bootstrap.connect(),
-        should_stop: &|| interrupt.asked().is_some(),
+        should_stop: &|| interrupt.requested().is_some(),
         on_skip: &|text| eprintln!("odradek: {text}"),
     };
     let Report { from, replayed, skipped, is_stopped, mut gaps } = job.run()?;

@@ -6,7 +6,7 @@ mod status;
 use std::io::{self, IsTerminal};
 
 use anyhow::{Context, Result, bail};
-use client::conn::{Conn, refused};
+use client::conn::{Conn, check_code};
 use client::times::now_ms;
 use operations::words::{count, printable, size, span};
 use serde_json::{Map, Value, json};
@@ -102,7 +102,7 @@ fn send(conn: &mut Conn, request: &ManageTierRequest) -> Result<ManageTierRespon
         Some(why) if report.error_code == wire::error_code::ErrorCode::INVALID_REQUEST.0 => {
             bail!("{}", printable(why))
         }
-        message => refused(report.error_code, message)?,
+        message => check_code(report.error_code, message)?,
     }
     Ok(report)
 }

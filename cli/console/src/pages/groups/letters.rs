@@ -149,7 +149,7 @@ fn newest(request: &Request<'_>, name: &str, extents: &Extents) -> Result<Vec<Ro
     let _turn = Turn::take(request.shared())?;
     let filled: Vec<_> = extents.iter().filter(|(_, extent)| !extent.is_empty()).collect();
     let each = (RECORDS_MAX / filled.len().clamp(1, PARTITIONS_MAX)) as i64;
-    let mut fetcher = Fetcher::new(request.cluster()?, Reset::Refuse);
+    let mut fetcher = Fetcher::new(request.cluster()?, Reset::Reject);
     let (mut rows, until) = (Vec::new(), Instant::now() + READ_LIMIT);
     let mut decoder = Decoder::new(request, "");
     let mut is_cut = filled.len() > PARTITIONS_MAX;

@@ -7,7 +7,7 @@ use super::member::{Join, MEMBER_BYTES, Member, Protocols};
 use super::{AfterStore, Caller, Classic, State};
 use crate::group::cause::RebalanceCause;
 use crate::group::commit::check_name;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, GroupError, MigrationPolicy, Now, Shard, Ticket};
 use crate::memory::Charge;
 
@@ -72,7 +72,7 @@ impl Shard {
             // If the group is full, clear the member id so that the client does not retry with it.
             let is_full = matches!(error, GroupError::Full { .. });
             let member = if is_full { String::new() } else { member };
-            self.out.answer(ticket, Answer::Joined(Err((error, member))));
+            self.out.respond(ticket, Response::Joined(Err((error, member))));
         }
     }
 
@@ -123,9 +123,10 @@ impl Shard {
         let joined = self.with_group(now, &request.group, |group, cx| {
             let consumer =
                 group.consumer.as_mut().expect("it has members, and they are not classic");
-            let answer = consumer.join_as_classic_member(cx, request);
-            let answer = answer.unwrap_or_else(|error| Answer::Joined(Err((error, String::new()))));
-            group.finish(cx, Some((ticket, answer)));
+            let response = consumer.join_as_classic_member(cx, request);
+            let response =
+                response.unwrap_or_else(|error| Response::Joined(Err((error, String::new()))));
+            group.finish(cx, Some((ticket, response)));
         });
         joined.expect("there is the group");
     }
@@ -141,9 +142,9 @@ impl Shard {
             .try_for_each(|name| check_name(name))?;
         let (min_ms, max_ms) =
             (self.settings.session_timeout_ms_min, self.settings.session_timeout_ms_max);
-        let asked_ms = request.session_timeout_ms;
-        if !(min_ms..=max_ms).contains(&asked_ms) {
-            return Err(GroupError::InvalidSessionTimeout { asked_ms, min_ms, max_ms });
+        let requested_ms = request.session_timeout_ms;
+        if !(min_ms..=max_ms).contains(&requested_ms) {
+            return Err(GroupError::InvalidSessionTimeout { requested_ms, min_ms, max_ms });
         }
         Ok(())
     }
@@ -231,10 +232,10 @@ impl Classic {
         let id: Rc<str> = Rc::from(&*request.fresh);
         let charge = Charge::new(cx.memory, RESERVED_BYTES + id.len());
         self.reserved.insert(id, (until, charge));
-        let required = Answer::Joined(Err((GroupError::MemberIdRequired, request.fresh)));
+        let required = Response::Joined(Err((GroupError::MemberIdRequired, request.fresh)));
         match first {
             true => self.store_first(cx, Some((ticket, required))),
-            false => cx.out.answer(ticket, required),
+            false => cx.out.respond(ticket, required),
         }
     }
 
@@ -273,7 +274,7 @@ impl Classic {
             if self.is_stable() {
                 joined.members.clear();
             }
-            cx.out.answer(ticket, Answer::Joined(Ok(joined)));
+            cx.out.respond(ticket, Response::Joined(Ok(joined)));
             self.renew(cx, &id);
             return Ok(());
         }
@@ -331,10 +332,10 @@ impl Classic {
         let fenced = GroupError::FencedInstance;
         if let Some(join) = member.join.take() {
             self.joining -= 1;
-            cx.out.answer(join.ticket, Answer::Joined(Err((fenced, old.to_string()))));
+            cx.out.respond(join.ticket, Response::Joined(Err((fenced, old.to_string()))));
         }
         if let Some(ticket) = member.sync.take() {
-            cx.out.answer(ticket, Answer::Synced(Err(fenced)));
+            cx.out.respond(ticket, Response::Synced(Err(fenced)));
         }
         if let Some(name) = &member.instance {
             self.instances.insert(Rc::clone(name), Rc::clone(&id));
@@ -385,7 +386,7 @@ impl Classic {
             None => self.joining += 1,
             Some(former) => {
                 let given_up = Err((GroupError::Rebalancing, id.to_string()));
-                cx.out.answer(former.ticket, Answer::Joined(given_up));
+                cx.out.respond(former.ticket, Response::Joined(given_up));
             }
         }
         if !member.is_new {

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::{Caller, Classic};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
 /// A member named in a LeaveGroup request.
@@ -20,8 +20,8 @@ impl Shard {
     /// Handles LeaveGroup. The response has one result for each named member.
     pub fn leave(&mut self, now: Now, ticket: Ticket, group: &str, leavers: &[LeavingMember]) {
         if group.is_empty() {
-            let rejected = Answer::Parts(Err(GroupError::InvalidGroupId));
-            return self.out.answer(ticket, rejected);
+            let rejected = Response::Parts(Err(GroupError::InvalidGroupId));
+            return self.out.respond(ticket, rejected);
         }
         let unknown = || leavers.iter().map(|_| Err(GroupError::UnknownMember)).collect();
         let handled = self.with_group(now, group, |group, cx| {
@@ -29,14 +29,14 @@ impl Shard {
                 (Some(classic), _) => classic.leave(cx, leavers),
                 (None, Some(consumer)) => {
                     let parts = consumer.leave_of(leavers);
-                    return group.finish(cx, Some((ticket, Answer::Parts(Ok(parts)))));
+                    return group.finish(cx, Some((ticket, Response::Parts(Ok(parts)))));
                 }
                 (None, None) => unknown(),
             };
-            cx.out.answer(ticket, Answer::Parts(Ok(parts)));
+            cx.out.respond(ticket, Response::Parts(Ok(parts)));
         });
         if handled.is_none() {
-            self.out.answer(ticket, Answer::Parts(Ok(unknown())));
+            self.out.respond(ticket, Response::Parts(Ok(unknown())));
         }
     }
 }

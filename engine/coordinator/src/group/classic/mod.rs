@@ -38,7 +38,7 @@ pub use self::sync::{SyncRequest, Synced};
 use self::member::Member;
 pub(super) use self::member::Protocols;
 use super::describe::MemberDescription;
-use super::out::{Answer, Out};
+use super::out::{Out, Response};
 use super::{GroupCx, GroupError, Now, Shard};
 use crate::memory::Charge;
 
@@ -308,10 +308,10 @@ impl Classic {
         caller.among(&self.members, &self.instances)
     }
 
-    fn check_generation(&self, asked: i32) -> Result<(), GroupError> {
-        match asked == self.generation {
+    fn check_generation(&self, requested: i32) -> Result<(), GroupError> {
+        match requested == self.generation {
             true => Ok(()),
-            false => Err(GroupError::IllegalGeneration { asked }),
+            false => Err(GroupError::IllegalGeneration { requested }),
         }
     }
 
@@ -355,10 +355,10 @@ impl Classic {
     pub(super) fn dismiss_all(&mut self, out: &mut Out, error: GroupError) {
         for (id, member) in &mut self.members {
             if let Some(join) = member.join.take() {
-                out.answer(join.ticket, Answer::Joined(Err((error, id.to_string()))));
+                out.respond(join.ticket, Response::Joined(Err((error, id.to_string()))));
             }
             if let Some(ticket) = member.sync.take() {
-                out.answer(ticket, Answer::Synced(Err(error)));
+                out.respond(ticket, Response::Synced(Err(error)));
             }
         }
         self.joining = 0;

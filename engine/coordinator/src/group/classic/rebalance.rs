@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Classic, Newcomers, State};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, GroupError};
 
 impl Classic {
@@ -82,7 +82,7 @@ impl Classic {
             if let Some(join) = member.join.take() {
                 self.joining -= 1;
                 let joined = self.joined(&id);
-                cx.out.answer(join.ticket, Answer::Joined(Ok(joined)));
+                cx.out.respond(join.ticket, Response::Joined(Ok(joined)));
                 self.renew(cx, &id);
             }
         }
@@ -137,10 +137,10 @@ impl Classic {
             let gone = GroupError::UnknownMember;
             if let Some(join) = member.join.take() {
                 self.joining -= 1;
-                cx.out.answer(join.ticket, Answer::Joined(Err((gone, id.to_string()))));
+                cx.out.respond(join.ticket, Response::Joined(Err((gone, id.to_string()))));
             }
             if let Some(ticket) = member.sync.take() {
-                cx.out.answer(ticket, Answer::Synced(Err(gone)));
+                cx.out.respond(ticket, Response::Synced(Err(gone)));
             }
             if let Some(name) = &member.instance
                 && self.instances.get(name) == Some(id)

@@ -10,7 +10,7 @@ use wire::record::group::{GroupMetadataKey, GroupMetadataValue, GroupRecord, Mem
 use super::join::Joined;
 use super::member::{Member, Protocols};
 use super::{Classic, State};
-use crate::group::out::{AfterAppend, Answer, Out, entries};
+use crate::group::out::{AfterAppend, Out, Response, entries};
 use crate::group::{GroupCx, GroupError, Memory, Ticket};
 
 /// What to do once the group's metadata record is committed.
@@ -29,7 +29,7 @@ impl AfterStore {
             // with their other requests.
             Self::Assigned { .. } => {}
             Self::Replaced { ticket, joined } => {
-                out.answer(ticket, Answer::Joined(Err((error, joined.member))));
+                out.respond(ticket, Response::Joined(Err((error, joined.member))));
             }
         }
     }
@@ -80,21 +80,21 @@ impl Classic {
         self.members.insert(id, member);
     }
 
-    /// Writes the first record of a new group. `answer` is sent once the write completes.
-    pub(super) fn store_first(&self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
+    /// Writes the first record of a new group. `response` is sent once the write completes.
+    pub(super) fn store_first(&self, cx: &mut GroupCx<'_>, response: Option<(Ticket, Response)>) {
         let value = GroupMetadataValue {
             current_state_timestamp: cx.now.wall_ms,
             protocol: None,
             leader: None,
             ..GroupMetadataValue::default()
         };
-        append(cx, value, AfterAppend::Answers(answer.into_iter().collect()));
+        append(cx, value, AfterAppend::Responses(response.into_iter().collect()));
     }
 
     /// Writes a record with the current generation and no members.
     pub(super) fn store_empty(&self, cx: &mut GroupCx<'_>) {
         let value = self.value(cx.now.wall_ms, |_, member| &member.assignment);
-        append(cx, value, AfterAppend::Answers(Vec::new()));
+        append(cx, value, AfterAppend::Responses(Vec::new()));
     }
 
     /// Writes the members to the log, with the new assignments or with the present ones.
@@ -130,7 +130,7 @@ impl Classic {
                 self.assigned(cx, generation, assignments, outcome);
             }
             AfterStore::Replaced { ticket, joined } => {
-                cx.out.answer(ticket, Answer::Joined(Ok(joined)).after(outcome));
+                cx.out.respond(ticket, Response::Joined(Ok(joined)).after(outcome));
             }
         }
     }

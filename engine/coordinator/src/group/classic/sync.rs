@@ -6,7 +6,7 @@ use cold::BTreeMap;
 
 use super::{AfterStore, Caller, Classic, State};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
 /// A SyncGroup request. The leader's request carries the assignments of all members.
@@ -47,15 +47,15 @@ impl Shard {
             Some(classic) => classic.sync(cx, ticket, request),
             None => match &mut group.consumer {
                 Some(consumer) => {
-                    let answer = consumer.sync_of_classic_member(cx, &request)?;
-                    group.finish(cx, Some((ticket, answer)));
+                    let response = consumer.sync_of_classic_member(cx, &request)?;
+                    group.finish(cx, Some((ticket, response)));
                     Ok(())
                 }
                 None => Err(GroupError::UnknownMember),
             },
         });
         if let Err(error) = outcome.unwrap_or(Err(GroupError::UnknownMember)) {
-            self.out.answer(ticket, Answer::Synced(Err(error)));
+            self.out.respond(ticket, Response::Synced(Err(error)));
         }
     }
 }
@@ -90,7 +90,7 @@ impl Classic {
             }
             State::Stable { .. } => {
                 self.has_synced(&id);
-                cx.out.answer(ticket, Answer::Synced(Ok(self.synced(&id))));
+                cx.out.respond(ticket, Response::Synced(Ok(self.synced(&id))));
                 self.renew(cx, &id);
                 Ok(())
             }
@@ -103,7 +103,7 @@ impl Classic {
         member.silent_at = None;
         if let Some(former) = member.sync.replace(ticket) {
             // The client has abandoned its earlier request.
-            cx.out.answer(former, Answer::Synced(Err(GroupError::Rebalancing)));
+            cx.out.respond(former, Response::Synced(Err(GroupError::Rebalancing)));
         }
     }
 
@@ -167,7 +167,7 @@ impl Classic {
         for id in waiting {
             let member = self.members.get_mut(&id).expect("its id was listed");
             if let Some(ticket) = member.sync.take() {
-                cx.out.answer(ticket, Answer::Synced(Ok(self.synced(&id))));
+                cx.out.respond(ticket, Response::Synced(Ok(self.synced(&id))));
                 self.renew(cx, &id);
             }
         }
@@ -187,7 +187,7 @@ impl Classic {
         for id in ids {
             let member = self.members.get_mut(&id).expect("its id was listed");
             if let Some(ticket) = member.sync.take() {
-                cx.out.answer(ticket, Answer::Synced(Err(error)));
+                cx.out.respond(ticket, Response::Synced(Err(error)));
                 self.renew(cx, &id);
             }
         }

@@ -17,7 +17,7 @@ use super::{Consumer, GroupCx, MemberUpdate};
 use crate::group::assign::Partitions;
 use crate::group::cause::RebalanceCause;
 use crate::group::classic::{Caller, Protocols, timeouts};
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{
     GroupError, JoinRequest, Joined, LeavingMember, SyncRequest, Synced, TopicSource,
 };
@@ -29,7 +29,7 @@ impl Consumer {
         &mut self,
         cx: &mut GroupCx<'_>,
         request: &JoinRequest,
-    ) -> Result<Answer, GroupError> {
+    ) -> Result<Response, GroupError> {
         let is_new = request.member.is_empty();
         let id: Rc<str> = Rc::from(if is_new { &*request.fresh } else { &*request.member });
         self.check_size(cx, &id, request.instance.as_deref())?;
@@ -41,7 +41,7 @@ impl Consumer {
         }
         if is_new && request.instance.is_none() && request.knows_member_id_required {
             let required = (GroupError::MemberIdRequired, request.fresh.clone());
-            return Ok(Answer::Joined(Err(required)));
+            return Ok(Response::Joined(Err(required)));
         }
         let identity = self.identify_classic_member(request, &id)?;
         let former = self.former(&identity);
@@ -62,11 +62,11 @@ impl Consumer {
         let member = self.members.get_mut(&id).expect("it has just been admitted");
         member.join_by = None;
         member.sync_by = Some(cx.arm(rebalance_timeout));
-        let answer = match advanced.aimed {
+        let response = match advanced.aimed {
             Ok(()) => Ok(Joined::classic_member(&id, member.current.epoch, &joined)),
             Err(error) => Err((error, id.to_string())),
         };
-        Ok(Answer::Joined(answer))
+        Ok(Response::Joined(response))
     }
 
     /// Whether one of these protocols is supported by all classic members of the group.
@@ -106,7 +106,7 @@ impl Consumer {
         &mut self,
         cx: &mut GroupCx<'_>,
         request: &SyncRequest,
-    ) -> Result<Answer, GroupError> {
+    ) -> Result<Response, GroupError> {
         let caller = Caller { member: &request.member, instance: request.instance.as_deref() };
         let (id, classic_member) = self.check_classic_member(caller, request.generation)?;
         let chosen = classic_member.protocols.first();
@@ -130,7 +130,7 @@ impl Consumer {
         let (protocol_type, protocol) = (CONSUMER.to_owned(), name.to_owned());
         self.members.get_mut(&id).expect("it was checked").sync_by = None;
         self.renew_session(cx, &id);
-        Ok(Answer::Synced(Ok(Synced { protocol_type, protocol, assignment })))
+        Ok(Response::Synced(Ok(Synced { protocol_type, protocol, assignment })))
     }
 
     /// Handles Heartbeat from a classic member of a consumer group.
@@ -189,7 +189,7 @@ impl Consumer {
             member.profile.classic_member.as_ref().ok_or(GroupError::UnknownMember)?;
         match generation == member.current.epoch {
             true => Ok((id, Rc::clone(classic_member))),
-            false => Err(GroupError::IllegalGeneration { asked: generation }),
+            false => Err(GroupError::IllegalGeneration { requested: generation }),
         }
     }
 

@@ -28,7 +28,7 @@ impl Consumer {
             return Ok(());
         }
         let stale = Err(match is_classic {
-            true => GroupError::IllegalGeneration { asked: said },
+            true => GroupError::IllegalGeneration { requested: said },
             false => GroupError::StaleMemberEpoch { said },
         });
         if said > current.epoch {
@@ -59,7 +59,7 @@ impl Consumer {
         match said == found.current.epoch {
             true => Ok(()),
             false if found.profile.classic_member.is_some() => {
-                Err(GroupError::IllegalGeneration { asked: said })
+                Err(GroupError::IllegalGeneration { requested: said })
             }
             false => Err(GroupError::StaleMemberEpoch { said }),
         }

@@ -14,7 +14,7 @@ use crate::group::assign::{Assignor, Partitions};
 use crate::group::cause::RebalanceCause;
 use crate::group::commit::check_name;
 use crate::group::migration::PendingTombstones;
-use crate::group::out::{Answer, entries};
+use crate::group::out::{Response, entries};
 use crate::group::{GroupError, GroupSettings, Now, Shard, Ticket};
 
 /// Partitions by topic id.
@@ -90,7 +90,7 @@ impl Shard {
     /// Handles a ConsumerGroupHeartbeat request.
     pub fn consumer_heartbeat(&mut self, now: Now, ticket: Ticket, heartbeat: ConsumerHeartbeat) {
         if let Err(error) = self.try_heartbeat(now, ticket, heartbeat) {
-            self.out.answer(ticket, Answer::Heartbeat(Err(error)));
+            self.out.respond(ticket, Response::Heartbeat(Err(error)));
         }
     }
 
@@ -131,14 +131,14 @@ impl Shard {
                 _ => consumer.heartbeat(cx, heartbeat),
             };
             match handled {
-                Ok(answer) => {
+                Ok(response) => {
                     if let Some(mut classic) = group.classic.take() {
                         // The classic group's members stay in the upgraded group, and keep using the classic
                         // protocol.
                         classic.dismiss_all(cx.out, GroupError::Rebalancing);
                     }
                     group.pending_tombstones = PendingTombstones::default();
-                    group.finish(cx, Some((ticket, answer)));
+                    group.finish(cx, Some((ticket, response)));
                     Ok(())
                 }
                 Err(error) => {
@@ -205,11 +205,11 @@ impl Consumer {
         &mut self,
         cx: &mut GroupCx<'_>,
         heartbeat: ConsumerHeartbeat,
-    ) -> Result<Answer, GroupError> {
+    ) -> Result<Response, GroupError> {
         if self.has_nothing_new(cx, &heartbeat) {
             self.resolve_if_due(cx, &heartbeat);
             self.renew_session(cx, &heartbeat.member);
-            return Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
+            return Ok(Response::Heartbeat(Ok(HeartbeatOutcome {
                 member: heartbeat.member,
                 epoch: heartbeat.epoch,
                 interval_ms: cx.timings().heartbeat_interval_ms,
@@ -226,7 +226,7 @@ impl Consumer {
         let advanced = self.advance(cx, update)?;
         self.resolve_if_due(cx, &heartbeat);
         if let Err(error) = advanced.aimed {
-            return Ok(Answer::Heartbeat(Err(error)));
+            return Ok(Response::Heartbeat(Err(error)));
         }
         let current = &self.members[&id].current;
         let is_full_request = heartbeat.epoch == 0
@@ -235,7 +235,7 @@ impl Consumer {
                 && heartbeat.owned.is_some());
         let sends_assignment =
             is_full_request || !same_partitions(&advanced.had, &current.assigned);
-        Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
+        Ok(Response::Heartbeat(Ok(HeartbeatOutcome {
             member: heartbeat.member,
             epoch: current.epoch,
             interval_ms: cx.timings().heartbeat_interval_ms,

@@ -7,10 +7,10 @@ use super::heartbeat::{ConsumerHeartbeat, HeartbeatOutcome, LEFT_FOR_A_WHILE};
 use super::member::{CurrentAssignment, PartitionEpochs};
 use crate::group::GroupError;
 use crate::group::cause::RebalanceCause;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 
 impl Consumer {
-    pub(super) fn leave(&mut self, heartbeat: &ConsumerHeartbeat) -> Result<Answer, GroupError> {
+    pub(super) fn leave(&mut self, heartbeat: &ConsumerHeartbeat) -> Result<Response, GroupError> {
         let id = match &heartbeat.instance {
             None => self.members.get_key_value(&*heartbeat.member).map(|(id, _)| id),
             Some(instance) => match self.instances.get(&**instance) {
@@ -30,6 +30,10 @@ impl Consumer {
             self.fence(&[id], RebalanceCause::Left);
         }
         let (member, epoch) = (heartbeat.member.clone(), heartbeat.epoch);
-        Ok(Answer::Heartbeat(Ok(HeartbeatOutcome { member, epoch, ..HeartbeatOutcome::default() })))
+        Ok(Response::Heartbeat(Ok(HeartbeatOutcome {
+            member,
+            epoch,
+            ..HeartbeatOutcome::default()
+        })))
     }
 }

@@ -18,7 +18,7 @@ use super::{Consumer, GroupCx};
 use crate::group::assign::Partitions;
 use crate::group::classic::Protocols;
 use crate::group::migration::WRITE_AGAIN_AFTER;
-use crate::group::out::{AfterAppend, Answer, entries};
+use crate::group::out::{AfterAppend, Response, entries};
 use crate::group::{GroupError, Memory, Ticket};
 use crate::host::Entry;
 
@@ -89,16 +89,16 @@ impl Consumer {
     pub(in crate::group) fn flush(
         &mut self,
         cx: &mut GroupCx<'_>,
-        answer: Option<(Ticket, Answer)>,
+        response: Option<(Ticket, Response)>,
     ) {
         let keys = std::mem::take(&mut self.changed).order;
         self.write_again = None;
         if keys.is_empty() {
-            let Some((ticket, answer)) = answer else { return };
+            let Some((ticket, response)) = response else { return };
             let waits = self.last_append.and_then(|id| cx.out.then(id));
             match waits {
-                Some(AfterAppend::Consumer { answers, .. }) => answers.push((ticket, answer)),
-                _ => cx.out.answer(ticket, answer),
+                Some(AfterAppend::Consumer { responses, .. }) => responses.push((ticket, response)),
+                _ => cx.out.respond(ticket, response),
             }
             return;
         }
@@ -118,7 +118,7 @@ impl Consumer {
             batch.push(entry);
             of_batch.push(key);
         }
-        self.append(cx, batch, of_batch, answer);
+        self.append(cx, batch, of_batch, response);
     }
 
     fn append(
@@ -126,11 +126,11 @@ impl Consumer {
         cx: &mut GroupCx<'_>,
         records: Vec<Entry>,
         keys: Vec<Key>,
-        answer: Option<(Ticket, Answer)>,
+        response: Option<(Ticket, Response)>,
     ) {
         let group = Rc::clone(cx.name);
-        let answers = answer.into_iter().collect();
-        let id = cx.out.append(records, AfterAppend::Consumer { group, keys, answers });
+        let responses = response.into_iter().collect();
+        let id = cx.out.append(records, AfterAppend::Consumer { group, keys, responses });
         self.last_append = Some(id);
     }
 

@@ -9,7 +9,7 @@ use super::member::{NAME_BYTES, Profile};
 use super::target::RECORD_BYTES;
 use super::{Consumer, ConsumerHeartbeat, GroupCx, Key, TopicSource};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::{Ask, Resolve};
+use crate::group::out::{HostRequest, Resolve};
 use crate::group::pattern::Pattern;
 use crate::group::{GroupError, Memory, Now, Shard};
 use crate::memory::Charge;
@@ -120,7 +120,7 @@ impl Consumer {
             let patterns = self.patterns.keys().cloned().collect();
             let group = Rc::clone(cx.name);
             let (user, client_host) = (heartbeat.user.clone(), heartbeat.client_host.clone());
-            cx.out.ask(Ask::Resolve(Resolve { group, patterns, user, client_host }));
+            cx.out.request(HostRequest::Resolve(Resolve { group, patterns, user, client_host }));
         }
     }
 

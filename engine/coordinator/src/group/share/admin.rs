@@ -10,7 +10,7 @@ use super::partitions::NewPartitions;
 use super::state::{Failures, Purpose, StateChange};
 use super::{Key, MEMBER_BYTES, Share};
 use crate::group::commit::check_name;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 use crate::share_state::{Initialize, TopicPartition};
 
@@ -33,7 +33,7 @@ impl Shard {
             share.alter_offsets(cx, ticket, offsets)
         });
         if let Err(error) = altered {
-            self.out.answer(ticket, Answer::Parts(Err(error)));
+            self.out.respond(ticket, Response::Parts(Err(error)));
         }
     }
 
@@ -49,7 +49,7 @@ impl Shard {
             share.check_idle().map(|()| share.delete_offsets(cx, ticket, topics))
         });
         if let Err(error) = deleted {
-            self.out.answer(ticket, Answer::Parts(Err(error)));
+            self.out.respond(ticket, Response::Parts(Err(error)));
         }
     }
 
@@ -68,7 +68,7 @@ impl Shard {
         match has_state {
             Ok(true) => {}
             Ok(false) => self.append_group_tombstones(group, Some(ticket)),
-            Err(error) => self.out.answer(ticket, Answer::Parts(Err(error))),
+            Err(error) => self.out.respond(ticket, Response::Parts(Err(error))),
         }
     }
 
@@ -171,7 +171,7 @@ impl Share {
         let result =
             |at| failures.get(&at).map_or(Ok(()), |code| Err(GroupError::ShareState(*code)));
         let parts = parts.into_iter().map(|part| part.and_then(result)).collect();
-        self.flush(cx, Some((ticket, Answer::Parts(Ok(parts)))));
+        self.flush(cx, Some((ticket, Response::Parts(Ok(parts)))));
     }
 
     fn delete_offsets(&mut self, cx: &mut GroupCx<'_>, ticket: Ticket, names: &[String]) {
@@ -209,7 +209,7 @@ impl Share {
             self.store.touch(Key::Partitions);
         }
         let parts = parts.iter().map(|part| part.map(drop)).collect();
-        self.flush(cx, Some((ticket, Answer::Parts(Ok(parts)))));
+        self.flush(cx, Some((ticket, Response::Parts(Ok(parts)))));
     }
 }
 

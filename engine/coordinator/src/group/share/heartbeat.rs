@@ -9,7 +9,7 @@ use wire::primitives::Uuid;
 use super::{Key, Profile, Share, ShareSettings, assign, records};
 use crate::group::assign::{MemberToAssign, Partitions};
 use crate::group::commit::check_name;
-use crate::group::out::{Answer, entries};
+use crate::group::out::{Response, entries};
 use crate::group::{GroupCx, GroupError, HeartbeatOutcome, Now, OwnedPartitions, Shard, Ticket};
 
 /// A ShareGroupHeartbeat request. `None` means "unchanged since the last heartbeat".
@@ -32,7 +32,7 @@ impl Shard {
     pub fn share_heartbeat(&mut self, now: Now, ticket: Ticket, heartbeat: &ShareHeartbeat) {
         let work = |share: &mut Share, cx: &mut GroupCx<'_>| {
             let outcome = match heartbeat.epoch {
-                LEAVES => Ok(share.leave(cx, heartbeat)?),
+                LEAVE_GROUP_EPOCH => Ok(share.leave(cx, heartbeat)?),
                 _ => {
                     let settings = cx.topics.share_settings(cx.name);
                     let id = share.admit(cx, &settings, heartbeat)?;
@@ -41,7 +41,7 @@ impl Shard {
                     share.advance(cx, &settings, &id, is_behind || heartbeat.topics.is_some())
                 }
             };
-            share.flush(cx, Some((ticket, Answer::Heartbeat(outcome))));
+            share.flush(cx, Some((ticket, Response::Heartbeat(outcome))));
             Ok(())
         };
         let handled = check(heartbeat).and_then(|()| match heartbeat.epoch {
@@ -49,7 +49,7 @@ impl Shard {
             _ => self.with_share(now, &heartbeat.group, work),
         });
         if let Err(error) = handled {
-            self.out.answer(ticket, Answer::Heartbeat(Err(error)));
+            self.out.respond(ticket, Response::Heartbeat(Err(error)));
         }
     }
 }
@@ -74,7 +74,7 @@ fn check(heartbeat: &ShareHeartbeat) -> Result<(), GroupError> {
         JOINS if heartbeat.topics.as_ref().is_none_or(Vec::is_empty) => {
             return invalid("SubscribedTopicNames must be set in first request.");
         }
-        epoch if epoch < LEAVES => return invalid("MemberEpoch is invalid."),
+        epoch if epoch < LEAVE_GROUP_EPOCH => return invalid("MemberEpoch is invalid."),
         _ => {}
     }
     let names = [&heartbeat.group, &heartbeat.client_id].into_iter().chain(&heartbeat.rack);
@@ -91,7 +91,7 @@ impl Share {
             self.members.get_key_value(&*heartbeat.member).ok_or(GroupError::UnknownMember)?;
         self.fence(cx, &[Rc::clone(id)]);
         let member = heartbeat.member.clone();
-        Ok(HeartbeatOutcome { member, epoch: LEAVES, ..HeartbeatOutcome::default() })
+        Ok(HeartbeatOutcome { member, epoch: LEAVE_GROUP_EPOCH, ..HeartbeatOutcome::default() })
     }
 
     /// Adds or updates the member, and returns its id.
@@ -297,7 +297,7 @@ pub(super) fn owned(partitions: &Partitions) -> OwnedPartitions {
 }
 
 const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;
 /// The length of a UUID as text.
 const MEMBER_ID_LEN_MAX: usize = 36;
 /// The shortest heartbeat interval: about what an initialization takes.

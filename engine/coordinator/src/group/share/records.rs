@@ -11,7 +11,7 @@ use wire::record::group::{
 use super::heartbeat::{owned, subscription};
 use super::{Member, Profile, Share};
 use crate::group::assign::Partitions;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::{GroupCx, Shard, Ticket};
 use crate::memory::Memory;
 
@@ -42,13 +42,13 @@ impl Shard {
 
 impl Share {
     /// Appends the changed records. The response waits until they and all earlier ones are durable.
-    pub(super) fn flush(&mut self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
+    pub(super) fn flush(&mut self, cx: &mut GroupCx<'_>, response: Option<(Ticket, Response)>) {
         let records = self.store.take_changed().map(|key| {
             let record = self.record(cx.name, &key);
             (key, record)
         });
         let records = records.collect();
-        self.store.append(cx, records, answer);
+        self.store.append(cx, records, response);
     }
 
     /// The tombstones of an empty group, including those of members whose write has failed.

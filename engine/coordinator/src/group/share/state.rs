@@ -13,7 +13,7 @@ use wire::primitives::Uuid;
 use super::admin::Parts;
 use super::{Key, Share};
 use crate::group::ShareStateFailure;
-use crate::group::out::{Answer, Ask};
+use crate::group::out::{HostRequest, Response};
 use crate::group::{AppendId, GroupCx, GroupError, Now, Shard, Ticket};
 use crate::share_state::{Initialize, TopicPartition};
 
@@ -176,13 +176,13 @@ impl Share {
         let Some((_, change)) = unsent else { return };
         let Err(error) = outcome else {
             let group = Rc::clone(cx.name);
-            return cx.out.ask(Ask::ShareState(ChangeShareState { group, change }));
+            return cx.out.request(HostRequest::ShareState(ChangeShareState { group, change }));
         };
         match self.task.take().expect("it had a request").purpose {
             Purpose::Subscription => self.back_off(cx),
             Purpose::AlterOffsets(ticket, _)
             | Purpose::DeleteOffsets(ticket, _)
-            | Purpose::DeleteGroup(ticket) => cx.out.answer(ticket, Answer::Parts(Err(error))),
+            | Purpose::DeleteGroup(ticket) => cx.out.respond(ticket, Response::Parts(Err(error))),
         }
     }
 
@@ -207,7 +207,7 @@ impl Share {
             }
             Purpose::DeleteGroup(ticket) => match failures.values().next() {
                 Some(code) => {
-                    cx.out.answer(ticket, Answer::Parts(Err(GroupError::ShareState(*code))))
+                    cx.out.respond(ticket, Response::Parts(Err(GroupError::ShareState(*code))))
                 }
                 None => return Some(ticket),
             },

@@ -16,7 +16,7 @@ use super::tasks::{Owned, Role, Task, Tasks, unlisted};
 use super::topology::{self, StreamsTopology, Topology};
 use super::{Streams, StreamsSettings};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::{Answer, entries};
+use crate::group::out::{Response, entries};
 use crate::group::{Group, GroupCx, GroupError, Now, Shard, Ticket};
 
 /// How the sender of a heartbeat relates to the group's members.
@@ -31,7 +31,7 @@ impl Shard {
     /// Handles a StreamsGroupHeartbeat request.
     pub fn streams_heartbeat(&mut self, now: Now, ticket: Ticket, heartbeat: StreamsHeartbeat) {
         if let Err(rejection) = self.try_streams_heartbeat(now, ticket, heartbeat) {
-            self.out.answer(ticket, Answer::Streams(Err(rejection)));
+            self.out.respond(ticket, Response::Streams(Err(rejection)));
         }
     }
 
@@ -61,7 +61,7 @@ impl Shard {
         let handled = self.with_group(now, &name, |group, cx| {
             if let Some(streams) = group.kind_as_mut::<Streams>() {
                 let outcome = streams.heartbeat(cx, heartbeat)?;
-                streams.flush(cx, Some((ticket, Answer::Streams(Ok(outcome)))));
+                streams.flush(cx, Some((ticket, Response::Streams(Ok(outcome)))));
                 return Ok(());
             }
             let mut streams = Streams::new();
@@ -70,7 +70,7 @@ impl Shard {
                 classic.dismiss_all(cx.out, GroupError::UnknownMember);
                 streams.store.touch(Key::Classic);
             }
-            streams.flush(cx, Some((ticket, Answer::Streams(Ok(outcome)))));
+            streams.flush(cx, Some((ticket, Response::Streams(Ok(outcome)))));
             group.kind = Some(Box::new(streams));
             Ok(())
         });

@@ -16,7 +16,7 @@ use super::member::{CurrentAssignment, Held, HeldTasks, Member, Phase, StreamsPr
 use super::tasks::{Role, listed, listed_target, of_subtopology, unlisted};
 use super::topology::{StreamsTopology, Topology};
 use crate::group::cause::RebalanceCause;
-use crate::group::out::Answer;
+use crate::group::out::Response;
 use crate::group::store::Store;
 use crate::group::{GroupCx, Memory, Shard, Ticket};
 
@@ -56,10 +56,10 @@ impl Streams {
     }
 
     /// Appends the changed records. The response waits until they are durable.
-    pub(super) fn flush(&mut self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
+    pub(super) fn flush(&mut self, cx: &mut GroupCx<'_>, response: Option<(Ticket, Response)>) {
         let keys = self.store.take_changed();
         let records = keys.map(|key| (key.clone(), self.record(cx.name, &key))).collect();
-        self.store.append(cx, records, answer);
+        self.store.append(cx, records, response);
     }
 
     fn record(&self, group: &str, key: &Key) -> GroupRecord {

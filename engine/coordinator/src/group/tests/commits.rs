@@ -36,9 +36,9 @@ impl Commits {
     }
 
     /// Handles a response if it belongs to a commit. Returns whether it did.
-    pub(super) fn take(&mut self, ticket: Ticket, answer: &Answer) -> bool {
+    pub(super) fn take(&mut self, ticket: Ticket, response: &Response) -> bool {
         let Some(offset) = self.under_way.remove(&ticket) else { return false };
-        let Answer::Parts(parts) = answer else { panic!("{answer:?}") };
+        let Response::Parts(parts) = response else { panic!("{response:?}") };
         if let Ok(parts) = parts {
             let too_long = Err(GroupError::MetadataTooLarge { len: NOTE_LEN, max: NOTE_LEN - 1 });
             assert_eq!(parts, &[Ok(()), Ok(()), too_long]);

@@ -14,8 +14,8 @@ impl World {
     }
 
     pub(super) fn heartbeat_outcome(&mut self, ticket: Ticket) -> HeartbeatResult {
-        match self.answers.remove(&ticket) {
-            Some(Answer::Heartbeat(response)) => response,
+        match self.responses.remove(&ticket) {
+            Some(Response::Heartbeat(response)) => response,
             other => panic!("{other:?}"),
         }
     }

@@ -185,8 +185,8 @@ impl Run {
 
     fn settle(&mut self) {
         self.world.pump();
-        for (ticket, answer) in std::mem::take(&mut self.world.answers) {
-            let Answer::Heartbeat(response) = answer else { panic!("{answer:?}") };
+        for (ticket, received) in std::mem::take(&mut self.world.responses) {
+            let Response::Heartbeat(response) = received else { panic!("{received:?}") };
             // The client that waited for the response may have been killed.
             if let Some(client) = self.clients.iter_mut().find(|it| it.waits == Some(ticket)) {
                 client.waits = None;

@@ -207,7 +207,7 @@ fn memory_is_bounded_and_given_back() {
         rejected +=
             u32::from(world.joined(ticket).is_err_and(|(e, _)| e == GroupError::OutOfMemory));
     }
-    assert!((130..140).contains(&rejected), "{rejected} of 200 were refused");
+    assert!((130..140).contains(&rejected), "{rejected} of 200 were rejected");
     assert!(world.memory.used() <= 64 << 20);
     world.pass(Duration::from_secs(100));
     assert!(world.memory.used() < 1 << 20, "{} bytes are kept", world.memory.used());

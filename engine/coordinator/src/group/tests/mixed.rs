@@ -199,8 +199,8 @@ fn classic_members_get_specific_errors() {
     let gone = JoinRequest { protocols, ..rejoin("gone") };
     assert_eq!(rejected(&mut world, gone), GroupError::UnknownMember);
     let old = Joined { generation: 1, ..joined.clone() };
-    assert_eq!(world.heartbeat(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
-    assert_eq!(world.syncs(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
+    assert_eq!(world.heartbeat(&old), Err(GroupError::IllegalGeneration { requested: 1 }));
+    assert_eq!(world.syncs(&old), Err(GroupError::IllegalGeneration { requested: 1 }));
     // A member of the consumer protocol cannot send classic requests.
     let member = Joined { generation: 2, member: "b".into(), ..joined };
     assert_eq!(world.heartbeat(&member), Err(GroupError::UnknownMember));
@@ -234,11 +234,11 @@ fn classic_members_get_specific_errors() {
     assert_eq!(commit("a", 2), Ok(Ok(())));
     // An old epoch is accepted if the member has owned the partition since then.
     assert_eq!(commit("a", 1), Ok(Ok(())));
-    assert_eq!(commit("a", 3), Err(GroupError::IllegalGeneration { asked: 3 }));
-    assert_eq!(commit("a", 0), Err(GroupError::IllegalGeneration { asked: 0 }));
+    assert_eq!(commit("a", 3), Err(GroupError::IllegalGeneration { requested: 3 }));
+    assert_eq!(commit("a", 0), Err(GroupError::IllegalGeneration { requested: 0 }));
     assert_eq!(commit("b", 2), Err(GroupError::UnsupportedVersion));
     let fetch = |member, epoch| world.shard.check_fetch("g", Some(member), epoch);
-    assert_eq!(fetch("a", 1), Err(GroupError::IllegalGeneration { asked: 1 }));
+    assert_eq!(fetch("a", 1), Err(GroupError::IllegalGeneration { requested: 1 }));
     assert_eq!(fetch("b", 1), Err(GroupError::StaleMemberEpoch { said: 1 }));
 }
 

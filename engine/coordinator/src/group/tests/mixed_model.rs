@@ -252,8 +252,8 @@ impl Run {
     /// Delivers the responses and checks the invariants.
     fn settle(&mut self) {
         self.world.pump();
-        for (ticket, answer) in std::mem::take(&mut self.world.answers) {
-            if self.commits.take(ticket, &answer) {
+        for (ticket, received) in std::mem::take(&mut self.world.responses) {
+            if self.commits.take(ticket, &received) {
                 continue;
             }
             let client = self.clients.iter_mut().find(|client| match &client.phase {
@@ -264,11 +264,11 @@ impl Run {
             });
             // The client that waited for the response may have been killed.
             let Some(client) = client else { continue };
-            match answer {
-                Answer::Joined(joined) => client.take_join(joined),
-                Answer::Synced(synced) => client.take_sync(synced),
-                Answer::Heartbeat(response) => client.take_beat(response),
-                Answer::Parts(_) | Answer::Streams(_) => panic!("not asked for"),
+            match received {
+                Response::Joined(joined) => client.take_join(joined),
+                Response::Synced(synced) => client.take_sync(synced),
+                Response::Heartbeat(response) => client.take_beat(response),
+                Response::Parts(_) | Response::Streams(_) => panic!("not requested"),
             }
         }
         self.commits.check(&self.world);
@@ -374,7 +374,7 @@ impl Run {
                 }
             }
         });
-        self.world.answers.clear();
+        self.world.responses.clear();
         self.world.delete();
     }
 }

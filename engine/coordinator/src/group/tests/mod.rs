@@ -42,7 +42,7 @@ struct World {
     log: Vec<Entry>,
     /// The appends in flight.
     under_way: VecDeque<Append>,
-    answers: BTreeMap<Ticket, Answer>,
+    responses: BTreeMap<Ticket, Response>,
     next: u64,
     /// Whether appends become durable at once.
     writes: bool,
@@ -148,7 +148,7 @@ impl World {
             now: Now { at: Duration::ZERO, wall_ms: 1_700_000_000_000 },
             log: Vec::new(),
             under_way: VecDeque::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             next: 0,
             writes: true,
         }
@@ -174,14 +174,20 @@ impl World {
     fn pump(&mut self) {
         loop {
             match self.shard.poll_effect() {
-                Some(Effect::Answer(ticket, answer)) => {
-                    assert!(self.answers.insert(ticket, answer).is_none(), "answered twice");
+                Some(Effect::Response(ticket, response)) => {
+                    assert!(self.responses.insert(ticket, response).is_none(), "two responses");
                 }
                 Some(Effect::Append(append)) => self.under_way.push_back(append),
-                Some(Effect::Ask(Ask::Resolve(Resolve { group, patterns, .. }))) => {
+                Some(Effect::HostRequest(HostRequest::Resolve(Resolve {
+                    group,
+                    patterns,
+                    ..
+                }))) => {
                     self.to_resolve.push_back((group, patterns));
                 }
-                Some(Effect::Ask(Ask::ShareState(it))) => self.to_change.push_back(it.change),
+                Some(Effect::HostRequest(HostRequest::ShareState(it))) => {
+                    self.to_change.push_back(it.change)
+                }
                 None if self.writes && !self.under_way.is_empty() => self.write(Ok(())),
                 None => return,
             }
@@ -236,14 +242,14 @@ impl World {
     }
 
     fn joined(&mut self, ticket: Ticket) -> Result<Joined, (GroupError, String)> {
-        match self.answers.remove(&ticket) {
-            Some(Answer::Joined(joined)) => joined,
+        match self.responses.remove(&ticket) {
+            Some(Response::Joined(joined)) => joined,
             other => panic!("{other:?}"),
         }
     }
 
     fn waits(&self, ticket: Ticket) -> bool {
-        !self.answers.contains_key(&ticket)
+        !self.responses.contains_key(&ticket)
     }
 
     fn send_sync(&mut self, joined: &Joined, assignments: &[(&str, &[u8])]) -> Ticket {
@@ -263,8 +269,8 @@ impl World {
     }
 
     fn synced(&mut self, ticket: Ticket) -> Result<Vec<u8>, GroupError> {
-        match self.answers.remove(&ticket) {
-            Some(Answer::Synced(synced)) => synced.map(|synced| synced.assignment),
+        match self.responses.remove(&ticket) {
+            Some(Response::Synced(synced)) => synced.map(|synced| synced.assignment),
             other => panic!("{other:?}"),
         }
     }
@@ -296,8 +302,8 @@ impl World {
     }
 
     fn parts(&mut self, ticket: Ticket) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        match self.answers.remove(&ticket) {
-            Some(Answer::Parts(parts)) => parts,
+        match self.responses.remove(&ticket) {
+            Some(Response::Parts(parts)) => parts,
             other => panic!("{other:?}"),
         }
     }

@@ -161,8 +161,8 @@ impl Run {
     /// Delivers the responses and checks the invariants.
     fn settle(&mut self) {
         self.world.pump();
-        for (ticket, answer) in std::mem::take(&mut self.world.answers) {
-            if self.commits.take(ticket, &answer) {
+        for (ticket, response) in std::mem::take(&mut self.world.responses) {
+            if self.commits.take(ticket, &response) {
                 continue;
             }
             let which = self.clients.iter().position(|client| match &client.phase {
@@ -171,11 +171,11 @@ impl Run {
             });
             // The client that waited for the response has been killed.
             let Some(which) = which else { continue };
-            match answer {
-                Answer::Joined(joined) => self.take_join(which, joined),
-                Answer::Synced(synced) => self.take_sync(which, synced),
-                Answer::Parts(_) | Answer::Heartbeat(_) | Answer::Streams(_) => {
-                    panic!("not asked for")
+            match response {
+                Response::Joined(joined) => self.take_join(which, joined),
+                Response::Synced(synced) => self.take_sync(which, synced),
+                Response::Parts(_) | Response::Heartbeat(_) | Response::Streams(_) => {
+                    panic!("not requested")
                 }
             }
         }

@@ -56,7 +56,7 @@ fn only_members_commit_to_a_group_that_has_some() {
     let joined = world.alone();
     for (generation, member, expected) in [
         (1, "a", Ok(vec![Ok(())])),
-        (2, "a", Err(GroupError::IllegalGeneration { asked: 2 })),
+        (2, "a", Err(GroupError::IllegalGeneration { requested: 2 })),
         (1, "b", Err(GroupError::UnknownMember)),
         (-1, "", Err(GroupError::UnknownMember)),
     ] {

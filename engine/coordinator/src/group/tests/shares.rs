@@ -28,8 +28,8 @@ impl World {
         let ticket = self.ticket();
         self.shard.share_heartbeat(self.now, ticket, heartbeat);
         self.pump();
-        match self.answers.remove(&ticket) {
-            Some(Answer::Heartbeat(outcome)) => outcome,
+        match self.responses.remove(&ticket) {
+            Some(Response::Heartbeat(outcome)) => outcome,
             other => panic!("{other:?}"),
         }
     }
@@ -123,7 +123,10 @@ fn state_is_requested_only_once_its_partitions_are_listed_durably() {
     world.write(Err(AppendFailure::Unwritten));
     world.writes = true;
     world.pump();
-    assert_eq!(world.answers.remove(&ticket), Some(Answer::Heartbeat(Err(GroupError::Unwritten))));
+    assert_eq!(
+        world.responses.remove(&ticket),
+        Some(Response::Heartbeat(Err(GroupError::Unwritten)))
+    );
     assert!(world.to_change.is_empty());
     world.pass(Duration::from_secs(1));
     assert_eq!(world.types(0), [10, 11, 13, 12, 14, 15]);
@@ -238,7 +241,7 @@ fn a_share_group_keeps_its_id_from_other_types_and_never_expires() {
     world.now.wall_ms += 365 * 86_400_000;
     world.shard.expire_offsets(world.now);
     world.pump();
-    assert_eq!(world.answers[&ticket], Answer::Heartbeat(Err(GroupError::NotConsumer)));
+    assert_eq!(world.responses[&ticket], Response::Heartbeat(Err(GroupError::NotConsumer)));
     assert_eq!(
         [world.parts(commits), world.parts(deletes)],
         [const { Err(GroupError::NotConsumer) }; 2]
@@ -264,8 +267,8 @@ fn offsets_are_reset_in_an_empty_group_and_a_failed_reset_keeps_the_state() {
     assert_eq!(world.parts(ticket), Ok(vec![Ok(()), Ok(()), unknown, unknown]));
     let before = world.shard.describe_share("g").expect("created").epoch;
     let ticket = world.send_alter(&[("t", 1, 3)]);
-    let Some(StateChange::Initialize(asked)) = world.to_change.front() else { panic!() };
-    assert_eq!(asked[0].1.state_epoch, before + 1);
+    let Some(StateChange::Initialize(requested)) = world.to_change.front() else { panic!() };
+    assert_eq!(requested[0].1.state_epoch, before + 1);
     world.change_state(&[1]);
     assert_eq!(world.parts(ticket), Ok(vec![Err(GroupError::ShareState(UNAVAILABLE))]));
     world.crash();

@@ -15,12 +15,12 @@ fn a_delayed_commit_does_not_end_the_next_transaction() {
     let second = world.end("a", first, true).expect("it ends");
     world.add("a", second, &[0]).expect("the next one is open");
     let ticket = world.send_end(delayed);
-    assert_eq!(world.answer(ticket), Err(TxnError::ProducerFenced));
+    assert_eq!(world.response(ticket), Err(TxnError::ProducerFenced));
     assert_eq!(world.state("a"), TxnState::Ongoing);
     // The delayed commit is also fenced after the next transaction has ended.
     world.end("a", second, false).expect("it ends");
     let ticket = world.send_end(delayed);
-    assert_eq!(world.answer(ticket), Err(TxnError::ProducerFenced));
+    assert_eq!(world.response(ticket), Err(TxnError::ProducerFenced));
 }
 
 #[test]
@@ -43,18 +43,18 @@ fn no_response_is_sent_before_the_record_is_durable() {
     let producer = world.init("a");
     world.writes = false;
     let add = world.send_add("a", producer, &of_t(&[0]), V2);
-    assert!(!world.answers.contains_key(&add));
+    assert!(!world.responses.contains_key(&add));
     let verified = world.shard.verify_partitions("a", producer, &of_t(&[0]));
     assert_eq!(verified, Ok(vec![Err(TxnError::TransactionAbortable)]));
     // Meanwhile other requests get a retriable error.
     let end = world.send_end(EndTxn { id: "a", producer, commit: true, protocol: V2 });
     let init = world.send_init("a", 60_000, Producer::NONE);
     for ticket in [end, init] {
-        assert_eq!(world.answer(ticket), Err(TxnError::ConcurrentTransactions));
+        assert_eq!(world.response(ticket), Err(TxnError::ConcurrentTransactions));
     }
     world.write(Ok(()));
     world.pump();
-    assert_eq!(world.answer(add), Ok(Producer::NONE));
+    assert_eq!(world.response(add), Ok(Producer::NONE));
     let verified = world.shard.verify_partitions("a", producer, &of_t(&[0, 1]));
     assert_eq!(verified, Ok(vec![Ok(()), Err(TxnError::TransactionAbortable)]));
 }
@@ -66,7 +66,7 @@ fn a_change_that_is_not_written_has_not_been() {
     let ticket = world.send_init("a", 60_000, Producer::NONE);
     world.write(Err(AppendFailure::Unwritten));
     world.pump();
-    assert_eq!(world.answer(ticket), Err(TxnError::Unwritten));
+    assert_eq!(world.response(ticket), Err(TxnError::Unwritten));
     assert_eq!((world.shard.is_empty(), world.memory.used()), (true, 0));
     world.writes = true;
     let producer = world.init("a");
@@ -76,7 +76,7 @@ fn a_change_that_is_not_written_has_not_been() {
     let ticket = world.send_end(end);
     world.write(Err(AppendFailure::Unwritten));
     world.pump();
-    assert_eq!(world.answer(ticket), Err(TxnError::Unwritten));
+    assert_eq!(world.response(ticket), Err(TxnError::Unwritten));
     assert_eq!(world.state("a"), TxnState::Ongoing);
     world.writes = true;
     assert!(world.end("a", producer, true).is_ok());
@@ -90,7 +90,7 @@ fn a_new_producer_ends_the_transaction_of_the_former_one() {
         let former = world.init("a");
         world.add("a", former, &[0, 1]).expect("it is open");
         let ticket = world.send_init("a", 60_000, Producer::NONE);
-        assert_eq!(world.answer(ticket), Err(TxnError::ConcurrentTransactions));
+        assert_eq!(world.response(ticket), Err(TxnError::ConcurrentTransactions));
         assert_eq!(world.state("a"), TxnState::CompleteAbort);
         assert_eq!(world.add("a", former, &[0]), Err(TxnError::ProducerFenced));
         let latter = world.init("a");
@@ -106,24 +106,24 @@ fn a_request_waits_for_the_transaction_before_it() {
     world.add("a", first, &[0]).expect("it is open");
     world.marks = false;
     let second =
-        world.end("a", first, true).expect("it is answered before its markers are written");
+        world.end("a", first, true).expect("it gets a response before its markers are written");
     let next = world.send_add("a", second, &of_t(&[1]), V2);
-    assert!(!world.answers.contains_key(&next));
+    assert!(!world.responses.contains_key(&next));
     world.marks = true;
     world.pump();
-    assert_eq!(world.answer(next), Ok(Producer::NONE));
+    assert_eq!(world.response(next), Ok(Producer::NONE));
     assert_eq!(world.state("a"), TxnState::Ongoing);
     // A new producer's InitProducerId also waits for the transaction to end, so it need not retry.
     let third = world.init("a");
     assert_eq!(third.epoch, second.epoch + 2);
     world.add("a", third, &[1]).expect("it is open");
     world.marks = false;
-    world.end("a", third, true).expect("it is answered");
+    world.end("a", third, true).expect("it gets a response");
     let (given_up, late) =
         (world.send_init("a", 1, Producer::NONE), world.send_init("a", 1, Producer::NONE));
-    assert_eq!(world.answer(given_up), Err(TxnError::ConcurrentTransactions));
+    assert_eq!(world.response(given_up), Err(TxnError::ConcurrentTransactions));
     world.pass(patience);
-    assert_eq!(world.answer(late), Err(TxnError::ConcurrentTransactions));
+    assert_eq!(world.response(late), Err(TxnError::ConcurrentTransactions));
     assert_eq!(world.shard.next_deadline(), None);
 }
 
@@ -186,7 +186,7 @@ fn without_producer_ids_the_client_tries_again() {
     let mut world = World::new();
     world.cluster.has_producer_ids.set(false);
     let ticket = world.send_init("a", 60_000, Producer::NONE);
-    assert_eq!(world.answer(ticket), Err(TxnError::NoProducerId));
+    assert_eq!(world.response(ticket), Err(TxnError::NoProducerId));
     assert!(world.shard.is_empty());
 }
 
@@ -198,7 +198,7 @@ fn a_coordinator_that_is_relieved_sends_everybody_away() {
     let ticket = world.send_add("a", producer, &of_t(&[0]), V2);
     world.shard.unload();
     world.pump();
-    assert_eq!(world.answer(ticket), Err(TxnError::NotCoordinator));
+    assert_eq!(world.response(ticket), Err(TxnError::NotCoordinator));
     assert_eq!((world.shard.next_deadline(), world.memory.used()), (None, 0));
 }
 
@@ -247,7 +247,7 @@ fn the_new_producer_id_must_retry_until_the_markers_are_written() {
         assert_eq!(world.end("a", next, false), busy);
         assert_eq!(world.end("a", last, true), busy);
         let ticket = world.send_init("a", 60_000, next);
-        assert_eq!(world.answer(ticket), busy);
+        assert_eq!(world.response(ticket), busy);
         let stranger = Producer { id: next.id + 1, ..next };
         assert_eq!(world.add("a", stranger, &[0]), Err(TxnError::InvalidProducerIdMapping));
         world.move_on();
@@ -264,10 +264,10 @@ fn a_transaction_of_the_new_producer_id_waits_for_the_markers() {
     let mut world = World::with(TxnSettings { patience, ..settings() }, 64 << 20);
     let (_, next) = commit_in_last_epoch(&mut world);
     let ticket = world.send_add("a", next, &of_t(&[1]), V2);
-    assert!(!world.answers.contains_key(&ticket));
+    assert!(!world.responses.contains_key(&ticket));
     world.marks = true;
     world.pump();
-    assert_eq!(world.answer(ticket), Ok(Producer::NONE));
+    assert_eq!(world.response(ticket), Ok(Producer::NONE));
     world.move_on();
     assert_eq!(world.end("a", next, true), Ok(Producer { epoch: 1, ..next }));
 }

@@ -59,7 +59,7 @@ impl<'a> Replay<'a> {
 
     /// Runs the request of one line, and returns the result in the transcript's format.
     fn run(&mut self, request: &[&str]) -> String {
-        let code_and_producer = |answer: Answer| match answer {
+        let code_and_producer = |response: Response| match response {
             Ok(producer) => (0, producer),
             Err(error) => (code(error), Producer::NONE),
         };
@@ -67,14 +67,14 @@ impl<'a> Replay<'a> {
             ["init", timeout, id, epoch] => {
                 let current = self.producer(id, epoch);
                 let ticket = self.world.send_init(self.id, number(timeout) as i32, current);
-                let (code, producer) = code_and_producer(self.world.answer(ticket));
+                let (code, producer) = code_and_producer(self.world.response(ticket));
                 format!("{code} {} {}", producer.id, producer.epoch)
             }
             [add @ ("add1" | "add2"), id, epoch, partitions] => {
                 let protocol = if add == "add1" { Protocol::V1 } else { Protocol::V2 };
                 let (producer, partitions) = (self.producer(id, epoch), listed(partitions));
                 let ticket = self.world.send_add(self.id, producer, &partitions, protocol);
-                let (code, _) = code_and_producer(self.world.answer(ticket));
+                let (code, _) = code_and_producer(self.world.response(ticket));
                 vec![code.to_string(); partitions.len()].join(",")
             }
             ["verify", id, epoch, partitions] => {
@@ -91,7 +91,7 @@ impl<'a> Replay<'a> {
                     commit: how == "commit",
                     protocol: if end == "end1" { Protocol::V1 } else { Protocol::V2 },
                 });
-                let (code, producer) = code_and_producer(self.world.answer(ticket));
+                let (code, producer) = code_and_producer(self.world.response(ticket));
                 format!("{code} {} {}", producer.id, producer.epoch)
             }
             ["expire"] => {
@@ -161,16 +161,16 @@ fn responses_and_states_match_kafka() {
         }
         let Some(of) = &mut replay else { continue };
         let (exchange, state) = line.split_once(" | ").expect("a state");
-        let (request, answer) = exchange.split_once(" = ").unwrap_or((exchange, ""));
-        if answer == "-1 -1 -1" {
+        let (request, response) = exchange.split_once(" = ").unwrap_or((exchange, ""));
+        if response == "-1 -1 -1" {
             // Kafka fails on this request and we do not, so skip the rest of this transactional id.
             replay = None;
             continue;
         }
         let ours = of.run(&request.split(' ').collect::<Vec<_>>());
-        let theirs = match answer.contains(' ') {
-            true => of.translated(answer, &ours, 1),
-            false => answer.to_owned(),
+        let theirs = match response.contains(' ') {
+            true => of.translated(response, &ours, 1),
+            false => response.to_owned(),
         };
         assert_eq!(ours, theirs, "line {}: {line}", at + 1);
         let ours = of.state();

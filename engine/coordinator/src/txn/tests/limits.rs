@@ -26,7 +26,7 @@ fn known_transactional_ids_continue_when_memory_is_full() {
     world.add("id-0", first, &[0]).expect("there is room");
     let full = (1..100).find_map(|id| {
         let ticket = world.send_init(&format!("id-{id}"), 60_000, Producer::NONE);
-        world.answer(ticket).err()
+        world.response(ticket).err()
     });
     assert_eq!(full, Some(TxnError::OutOfMemory));
     assert!(world.memory.used() <= 4_096);
@@ -83,7 +83,7 @@ fn names_and_timeouts_are_checked() {
         ("a", 1, Producer { id: 5, epoch: -1 }, "go together"),
     ] {
         let ticket = world.send_init(id, timeout, producer);
-        let rejected = world.answer(ticket).expect_err("it is wrong").to_string();
+        let rejected = world.response(ticket).expect_err("it is wrong").to_string();
         assert!(rejected.contains(error), "{rejected}");
     }
     assert!(world.shard.is_empty());

@@ -11,7 +11,7 @@ fn committing(partitions: &[i32], leaders: &[(i32, Leader)]) -> (World, Producer
     let producer = world.init("a");
     world.add("a", producer, partitions).expect("it is open");
     world.marks = false;
-    world.end("a", producer, true).expect("it is answered before the markers are written");
+    world.end("a", producer, true).expect("it gets a response before the markers are written");
     (world, producer)
 }
 
@@ -43,7 +43,7 @@ fn a_marker_is_resent_until_the_partition_has_it() {
     let (mut world, producer) = committing(&[0, 1], &[(1, Leader::Unavailable)]);
     for _ in 0..20 {
         let failed = world.requests.pop_front().expect("partition 0 has a leader");
-        world.shard.markers_answered(world.now, failed.id, None);
+        world.shard.on_markers_response(world.now, failed.id, None);
         world.pass(Duration::from_secs(1));
     }
     assert_eq!(world.add("a", producer, &[0]), Err(TxnError::ProducerFenced));

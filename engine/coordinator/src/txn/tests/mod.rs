@@ -27,7 +27,7 @@ struct World {
     log: Vec<Entry>,
     /// Appends that are not durable yet.
     under_way: VecDeque<Append>,
-    answers: BTreeMap<Ticket, Answer>,
+    responses: BTreeMap<Ticket, Response>,
     requests: VecDeque<WriteMarkers>,
     next: u64,
     /// Whether appends become durable at once.
@@ -95,7 +95,7 @@ impl World {
             now: Now { at: Duration::ZERO, wall_ms: 1_700_000_000_000 },
             log: Vec::new(),
             under_way: VecDeque::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             requests: VecDeque::new(),
             next: 0,
             writes: true,
@@ -112,11 +112,11 @@ impl World {
     fn pump(&mut self) {
         loop {
             match self.shard.poll_effect() {
-                Some(Effect::Answer(ticket, answer)) => {
-                    assert!(self.answers.insert(ticket, answer).is_none(), "answered twice");
+                Some(Effect::Response(ticket, response)) => {
+                    assert!(self.responses.insert(ticket, response).is_none(), "two responses");
                 }
                 Some(Effect::Append(append)) => self.under_way.push_back(append),
-                Some(Effect::Ask(request)) => self.requests.push_back(request),
+                Some(Effect::HostRequest(request)) => self.requests.push_back(request),
                 None if self.writes && !self.under_way.is_empty() => self.write(Ok(())),
                 None if self.marks && !self.requests.is_empty() => {
                     self.mark(|_, _| MarkerOutcome::Written);
@@ -142,7 +142,7 @@ impl World {
             marker.partitions.iter().map(|(topic, partition)| outcome(topic, *partition)).collect()
         };
         let outcomes: Vec<Vec<_>> = request.markers.iter().map(of).collect();
-        self.shard.markers_answered(self.now, request.id, Some(&outcomes));
+        self.shard.on_markers_response(self.now, request.id, Some(&outcomes));
     }
 
     fn pass(&mut self, time: Duration) {
@@ -177,8 +177,8 @@ impl World {
         self.pump();
     }
 
-    fn answer(&mut self, ticket: Ticket) -> Answer {
-        self.answers.remove(&ticket).expect("it is answered")
+    fn response(&mut self, ticket: Ticket) -> Response {
+        self.responses.remove(&ticket).expect("it gets a response")
     }
 
     fn send_init(&mut self, id: &str, timeout_ms: i32, current: Producer) -> Ticket {
@@ -191,7 +191,7 @@ impl World {
     /// Initializes a new producer for the transactional id.
     fn init(&mut self, id: &str) -> Producer {
         let ticket = self.send_init(id, 60_000, Producer::NONE);
-        self.answer(ticket).expect("it may have the id")
+        self.response(ticket).expect("it may have the id")
     }
 
     fn send_add(
@@ -209,9 +209,9 @@ impl World {
     }
 
     /// Adds partitions of topic `t` to the producer's transaction.
-    fn add(&mut self, id: &str, producer: Producer, partitions: &[i32]) -> Answer {
+    fn add(&mut self, id: &str, producer: Producer, partitions: &[i32]) -> Response {
         let ticket = self.send_add(id, producer, &of_t(partitions), Protocol::V2);
-        self.answer(ticket)
+        self.response(ticket)
     }
 
     fn send_end(&mut self, request: EndTxn<'_>) -> Ticket {
@@ -221,9 +221,9 @@ impl World {
         ticket
     }
 
-    fn end(&mut self, id: &str, producer: Producer, commit: bool) -> Answer {
+    fn end(&mut self, id: &str, producer: Producer, commit: bool) -> Response {
         let ticket = self.send_end(EndTxn { id, producer, commit, protocol: Protocol::V2 });
-        self.answer(ticket)
+        self.response(ticket)
     }
 
     fn state(&self, id: &str) -> TxnState {

@@ -188,14 +188,14 @@ impl Run {
     fn mark(&mut self) {
         let Some(request) = self.world.requests.pop_front() else { return };
         match self.rng.below(8) {
-            0 => self.world.shard.markers_answered(self.world.now, request.id, None),
+            0 => self.world.shard.on_markers_response(self.world.now, request.id, None),
             1 => {
                 self.write_markers(&request);
-                self.world.shard.markers_answered(self.world.now, request.id, None);
+                self.world.shard.on_markers_response(self.world.now, request.id, None);
             }
             _ => {
                 let outcomes = self.write_markers(&request);
-                self.world.shard.markers_answered(self.world.now, request.id, Some(&outcomes));
+                self.world.shard.on_markers_response(self.world.now, request.id, Some(&outcomes));
             }
         }
     }
@@ -217,7 +217,7 @@ impl Run {
         self.late.extend(self.world.requests.drain(..));
         self.world.move_on();
         self.clients.iter_mut().for_each(|client| client.waits_for = None);
-        self.world.answers.clear();
+        self.world.responses.clear();
     }
 
     fn arrive_late(&mut self) {
@@ -234,12 +234,12 @@ impl Run {
     /// Delivers responses to the clients.
     fn settle(&mut self) {
         self.world.pump();
-        for (ticket, answer) in std::mem::take(&mut self.world.answers) {
+        for (ticket, response) in std::mem::take(&mut self.world.responses) {
             let waits = self.clients.iter().position(|client| client.waits_for == Some(ticket));
             // The client has stopped waiting for this response.
             let Some(which) = waits else { continue };
             self.clients[which].waits_for = None;
-            match answer {
+            match response {
                 Ok(producer) => self.go_on(which, producer),
                 Err(error) => self.rejected(which, error),
             }
@@ -287,7 +287,11 @@ impl Run {
                 self.world.write(Ok(()));
                 if let Some(request) = self.world.requests.pop_front() {
                     let outcomes = self.write_markers(&request);
-                    self.world.shard.markers_answered(self.world.now, request.id, Some(&outcomes));
+                    self.world.shard.on_markers_response(
+                        self.world.now,
+                        request.id,
+                        Some(&outcomes),
+                    );
                 }
                 self.settle();
             }

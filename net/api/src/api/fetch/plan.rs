@@ -154,7 +154,7 @@ impl Request {
         let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
         let (changed, forgotten) = (take(&mut self.requested), take(&mut self.forgotten));
         let resuming = Resuming { id, epoch, by_id, changed, forgotten };
-        match session::ask(&cx.core, holder, SessionCall::Resume(resuming)).await {
+        match session::call_owners(&cx.core, holder, SessionCall::Resume(resuming)).await {
             Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => self.requested = requested,
             Ok(_) => return Ok(SessionUse::None),
             Err(error) => return Err(error.code()),
@@ -255,7 +255,7 @@ impl Plan {
         let step = if scatter.cores().count() == 1 { step } else { FetchStep::Look };
         // The request's memory does not cover the earlier results as well.
         *found = Fetched::new();
-        *found = self.ask(cx, scatter, |parts| self.call(parts, step.clone())).await;
+        *found = self.call_owners(cx, scatter, |parts| self.call(parts, step.clone())).await;
     }
 
     /// Whether there are partitions and `core` owns them all, so that its results line up with `slots`.
@@ -311,7 +311,7 @@ impl Plan {
             let (parts, grants): (Parts<_>, Parts<_>) = parts.into_iter().unzip();
             self.call(parts, FetchStep::Read(grants))
         };
-        let mut read = self.ask(cx, scatter, call).await;
+        let mut read = self.call_owners(cx, scatter, call).await;
         for slot in granted {
             std::mem::swap(&mut found[slot], &mut read[slot]);
         }
@@ -347,14 +347,14 @@ impl Plan {
 
     /// Sends each owner core its partitions and collects the results. A partition that was sent to
     /// no core gets its earlier error, or an empty result.
-    async fn ask<P>(
+    async fn call_owners<P>(
         &self,
         cx: &Cx,
         scatter: Scatter<P>,
         call: impl Fn(Parts<P>) -> FetchCall,
     ) -> Fetched {
         let mut found = self.nothing_found();
-        for (slot, outcome) in scatter.ask(cx, call).await {
+        for (slot, outcome) in scatter.call_owners(cx, call).await {
             found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
         }
         found

@@ -168,7 +168,12 @@ impl Plan {
             }
             SessionUse::Goes { id, epoch, holder } => {
                 let said = found.iter().map(status_of).collect();
-                match session::ask(&cx.core, holder, SessionCall::Settle { id, epoch, said }).await
+                match session::send_request(
+                    &cx.core,
+                    holder,
+                    SessionCall::Settle { id, epoch, said },
+                )
+                .await
                 {
                     Ok(SessionResponse::Settled(news)) => Ok((id, Some(news))),
                     Ok(_) => unreachable!("a Settle call gets a Settled response"),

@@ -20,7 +20,11 @@ use crate::core::Floor;
 use crate::core::Serve;
 
 /// Sends `call` to `holder`, the core that holds its session.
-pub(super) async fn ask(core: &Rc<ApiCore>, holder: CoreId, call: SessionCall) -> SessionOutcome {
+pub(super) async fn send_request(
+    core: &Rc<ApiCore>,
+    holder: CoreId,
+    call: SessionCall,
+) -> SessionOutcome {
     if holder == core.id() {
         return serve_call(core, call);
     }
@@ -71,11 +75,11 @@ async fn search(
     call: impl Fn() -> SessionCall,
 ) -> Result<(CoreId, SessionResponse), SessionError> {
     let opener = opener(id, core.cores()).ok_or(SessionError::NotFound)?;
-    let ask_one = |to| ask(core, to, call()).map_ok(move |response| (to, response));
-    if let Ok(found) = ask_one(opener).await {
+    let query_one = |to| send_request(core, to, call()).map_ok(move |response| (to, response));
+    if let Ok(found) = query_one(opener).await {
         return Ok(found);
     }
-    let others = core.mesh.cores().filter(|other| *other != opener).map(ask_one);
+    let others = core.mesh.cores().filter(|other| *other != opener).map(query_one);
     join_all(others).await.into_iter().flatten().next().ok_or(SessionError::NotFound)
 }
 

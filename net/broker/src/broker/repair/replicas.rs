@@ -199,7 +199,7 @@ impl<'a> Replicas<'a> {
             }
         }
         let frame =
-            channel.ask(&request, RESPONSE_TIMEOUT).await.map_err(|error| failed(&error))?;
+            channel.call(&request, RESPONSE_TIMEOUT).await.map_err(|error| failed(&error))?;
         let response: FetchResponse<'_> = frame.read().map_err(|error| failed(&error))?;
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
         Ok(match data {

@@ -8,7 +8,7 @@ use futures_util::future::select;
 use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
 use replication::cores::PartitionKey;
 use replication::isr::outbox::Step;
-use replication::isr::{Answer, Event};
+use replication::isr::{Event, Response};
 use replication::streak::Streak;
 
 use super::in_sync::{monotonic, tick_interval};
@@ -66,7 +66,7 @@ async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>, failures: &mut S
         );
     }
     let outcomes = outcomes.unwrap_or_default();
-    let proposed = core.isr.outbox.borrow_mut().answered();
+    let proposed = core.isr.outbox.borrow_mut().on_response();
     for change in proposed {
         let of_it = |outcome: &&AlterIsrOutcome| {
             (outcome.topic, outcome.partition) == (change.topic, change.partition)
@@ -82,17 +82,17 @@ fn apply_outcome(core: &Rc<BrokerCore>, proposed: &AlterIsr, outcome: Option<&Al
         return;
     }
     let Ok(partition) = core.partitions.open(key) else { return };
-    let answer = match outcome.map(|outcome| &outcome.result) {
+    let response = match outcome.map(|outcome| &outcome.result) {
         // Without an outcome, it is unknown whether the controller applied the change.
-        None => Answer::Lost,
-        Some(Err(rejection)) => Answer::Refused(Failure::from(rejection.clone()).code.into()),
-        Some(Ok(now)) => Answer::Committed {
+        None => Response::Lost,
+        Some(Err(rejection)) => Response::Rejected(Failure::from(rejection.clone()).code.into()),
+        Some(Ok(now)) => Response::Committed {
             leader_epoch: now.leader_epoch,
             partition_epoch: now.partition_epoch,
             isr: &now.isr,
         },
     };
-    let event = Event::Answered { partition_epoch: proposed.partition_epoch, answer };
+    let event = Event::Responded { partition_epoch: proposed.partition_epoch, response };
     core.isr.handle_event(core, key, &partition, &core.image(), event);
 }
 

@@ -80,7 +80,7 @@ async fn prune(host: &Host<Shard>) -> Result<(), String> {
         let renew = |shard: &mut Shard, now, ticket| {
             after = shard.renew_snapshots(now, ticket, after.take(), exists);
         };
-        let outcome = host.ask(renew).await.map_err(|error| error.to_string())?;
+        let outcome = host.call(renew).await.map_err(|error| error.to_string())?;
         outcome.map_err(|error| error.to_string())?;
         if after.is_none() {
             break;

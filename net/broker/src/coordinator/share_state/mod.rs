@@ -105,7 +105,7 @@ impl Serve<CoordinatorCore> for ShareStateCall {
                 let key = Key { group: group.clone(), of };
                 let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
                 let outcome =
-                    host.ask(|shard, now, ticket| shard.operate(now, ticket, key, &operation));
+                    host.call(|shard, now, ticket| shard.operate(now, ticket, key, &operation));
                 match select(pin!(outcome), late).await {
                     Either::Left((outcome, _)) => {
                         outcome.map_err(no_host)?.map_err(|error| Failure::from_error(&error))

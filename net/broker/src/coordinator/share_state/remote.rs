@@ -89,7 +89,7 @@ impl<'a> Request<'a> {
         let request =
             initialize::InitializeShareGroupStateRequest { group_id: &self.call.group, topics };
         found!(
-            self.ask(&request).await?,
+            self.call(&request).await?,
             initialize::InitializeShareGroupStateResponse<'_>,
             no_state
         )
@@ -104,7 +104,7 @@ impl<'a> Request<'a> {
             },
         );
         let request = read::ReadShareGroupStateRequest { group_id: &self.call.group, topics };
-        found!(self.ask(&request).await?, read::ReadShareGroupStateResponse<'_>, with_ranges)
+        found!(self.call(&request).await?, read::ReadShareGroupStateResponse<'_>, with_ranges)
     }
 
     async fn write(&self) -> Result<Found, Failure> {
@@ -129,7 +129,7 @@ impl<'a> Request<'a> {
             },
         );
         let request = write::WriteShareGroupStateRequest { group_id: &self.call.group, topics };
-        found!(self.ask(&request).await?, write::WriteShareGroupStateResponse<'_>, no_state)
+        found!(self.call(&request).await?, write::WriteShareGroupStateResponse<'_>, no_state)
     }
 
     async fn delete(&self) -> Result<Found, Failure> {
@@ -138,7 +138,7 @@ impl<'a> Request<'a> {
             |partition, _| Some(delete::PartitionData { partition }),
         );
         let request = delete::DeleteShareGroupStateRequest { group_id: &self.call.group, topics };
-        found!(self.ask(&request).await?, delete::DeleteShareGroupStateResponse<'_>, no_state)
+        found!(self.call(&request).await?, delete::DeleteShareGroupStateResponse<'_>, no_state)
     }
 
     async fn summary(&self) -> Result<Found, Failure> {
@@ -158,7 +158,7 @@ impl<'a> Request<'a> {
         };
         let request =
             summary::ReadShareGroupStateSummaryRequest { group_id: &self.call.group, topics };
-        found!(self.ask(&request).await?, summary::ReadShareGroupStateSummaryResponse<'_>, stored)
+        found!(self.call(&request).await?, summary::ReadShareGroupStateSummaryResponse<'_>, stored)
     }
 
     /// Groups the operations by topic. Kafka needs each topic to appear once.
@@ -174,13 +174,13 @@ impl<'a> Request<'a> {
         topics.into_iter().map(|(id, partitions)| topic(id, partitions.into())).collect()
     }
 
-    async fn ask<'q>(&self, request: &impl Message<'q>) -> Result<PeerResponse, Failure> {
+    async fn call<'q>(&self, request: &impl Message<'q>) -> Result<PeerResponse, Failure> {
         let (peers, broker) = (&self.core.broker.peers, self.broker);
         let endpoint = peers.broker_endpoint(broker);
         let endpoint = endpoint
             .ok_or_else(|| unavailable(format!("broker {broker} has no inter-broker listener")))?;
         let timeout = millis(self.core.node.config.share().write_timeout_ms) + MARGIN;
-        peers.brokers.ask(&endpoint, request, timeout).await.map_err(unavailable)
+        peers.brokers.call(&endpoint, request, timeout).await.map_err(unavailable)
     }
 }
 

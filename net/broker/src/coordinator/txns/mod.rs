@@ -130,7 +130,7 @@ impl Hosted for Shard {
             Some(core) => markers::send(&core, request).await,
             None => None,
         };
-        host.with(|shard, now| shard.markers_answered(now, id, response.as_deref()));
+        host.with(|shard, now| shard.on_markers_response(now, id, response.as_deref()));
     }
 }
 

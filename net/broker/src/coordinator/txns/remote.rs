@@ -124,7 +124,7 @@ async fn send_request<'q, Q: Message<'q>>(
         logging::debug!(broker = broker.0, "the broker has no inter-broker listener");
         return None;
     };
-    let frame = core.broker.peers.brokers.ask(&endpoint, message, timeout).await;
+    let frame = core.broker.peers.brokers.call(&endpoint, message, timeout).await;
     frame.inspect_err(log_failure).ok()
 }
 

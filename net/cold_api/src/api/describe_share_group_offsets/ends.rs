@@ -42,7 +42,7 @@ async fn local(cx: &Cx, keys: &[PartitionKey]) -> Vec<(PartitionKey, i64)> {
         let part = ListOffset { key, epoch, query, up_to, from_followers: false, timeout };
         scatter.add(home.core, slot, part);
     }
-    let found = scatter.ask(cx, |parts| ListOffsets(parts.into_vec())).await.into_iter();
+    let found = scatter.call(cx, |parts| ListOffsets(parts.into_vec())).await.into_iter();
     found.filter_map(|(slot, found)| Some((keys[slot], found.ok()?.ok()??.offset.0))).collect()
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn step(
         },
         Exchange::Challenged { mechanism, user, challenge, token } => {
             let failed = |error: ScramError| Failed::new(user.clone(), mechanism, &error);
-            let message = challenge.answer(message).map_err(failed)?;
+            let message = challenge.respond(message).map_err(failed)?;
             let known = match token {
                 None => Authenticated { user, mechanism, rest: None, by_token: false },
                 Some(token) => {
@@ -72,7 +72,7 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
         }
         Err(error) => {
             let exchange = Exchange::Disbelieved { mechanism, why: error.to_string() };
-            Ok(Step::Ask { exchange, message: INVALID_TOKEN.to_vec() })
+            Ok(Step::Challenge { exchange, message: INVALID_TOKEN.to_vec() })
         }
     }
 }
@@ -88,7 +88,7 @@ async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Fai
         ..Failed::new(it.principal, mechanism, &it.why)
     })?;
     let accepted = Arc::new(Mutex::new(accepted));
-    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted, deadline }, message })
+    Ok(Step::Challenge { exchange: Exchange::Kerberos { mechanism, accepted, deadline }, message })
 }
 
 /// As in Kafka, the session does not end with the ticket.
@@ -110,7 +110,7 @@ fn after_ticket(
         Ok(Some(message)) => {
             let exchange =
                 Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted), deadline };
-            Ok(Step::Ask { exchange, message })
+            Ok(Step::Challenge { exchange, message })
         }
         Ok(None) => {
             let rest = deadline.map(|it| it.since(now));
@@ -149,7 +149,7 @@ async fn challenge(
         Challenge::new(hash, &first, &credential, u128::from_ne_bytes(nonce));
     let challenge = Box::new(challenge);
     let exchange = Exchange::Challenged { mechanism, user: first.user, challenge, token };
-    Ok(Step::Ask { exchange, message })
+    Ok(Step::Challenge { exchange, message })
 }
 
 /// The user's credential or, for an unknown user, a decoy that matches no password. An

@@ -184,7 +184,7 @@ fn a_large_frame_behind_requests_that_wait_is_left_whole() {
             };
             futures_util::future::join(sending, opening).await;
             for turn in 1..5 {
-                assert!(client.recv_frame().await.is_some(), "answer {turn}: {used} {begun}");
+                assert!(client.recv_frame().await.is_some(), "response {turn}: {used} {begun}");
             }
         });
         assert_eq!(frame_bytes(&shell.cores[0]), 0);
@@ -256,7 +256,7 @@ fn whole_frames_behind_a_request_that_waits_are_served_in_their_turn() {
                 rt.sleep(Duration::from_millis(100)).await;
                 gate.set(true);
                 for turn in 0..5 {
-                    assert!(client.recv_frame().await.is_some(), "answer {turn}, cut {cut}");
+                    assert!(client.recv_frame().await.is_some(), "response {turn}, cut {cut}");
                 }
             });
             assert_eq!(frame_bytes(&shell.cores[0]), 0);
@@ -365,6 +365,6 @@ fn requests_keep_running_while_a_response_is_unread() {
         let second = frame(ApiKey::Produce, 9, 2, &ProduceRequest::default());
         client.send(&[first, second].concat()).await.expect("sent");
         rt.sleep(Duration::from_secs(10)).await;
-        assert!(released.get(), "the second request waits for the first one's answer to go");
+        assert!(released.get(), "the second request waits for the first one's response to go");
     });
 }

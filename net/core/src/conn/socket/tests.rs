@@ -338,6 +338,6 @@ fn a_handshake_message_in_tiny_records_is_rejected_at_the_limit() {
         peer.send(&[&records]).await.expect("sent");
         let accept = Secured::accept(own, Arc::new(configs(TLS_13).0), "SSL", TlsBuffer::default());
         let outcome = accept.await;
-        assert!(matches!(outcome, Err(NoTls::Refused(Error::InvalidMessage(_)))));
+        assert!(matches!(outcome, Err(NoTls::Rejected(Error::InvalidMessage(_)))));
     });
 }

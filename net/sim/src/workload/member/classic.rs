@@ -43,7 +43,7 @@ impl Member {
             ..JoinGroupRequest::default()
         };
         self.client.turn_to_coordinator(&crew.group).await;
-        let answer = self.client.ask(9, &request, |cur, version| {
+        let received = self.client.call(9, &request, |cur, version| {
             let response = JoinGroupResponse::decode(cur, version)?;
             let members = response.members.iter().map(|member| member.member_id.to_owned());
             let joined = Joined {
@@ -53,7 +53,7 @@ impl Member {
             };
             Ok((ErrorCode(response.error_code), response.member_id.to_owned(), joined))
         });
-        match answer.await {
+        match received.await {
             Some((ErrorCode::NONE, id, joined)) => {
                 self.id = id;
                 self.epoch = joined.generation;
@@ -89,16 +89,16 @@ impl Member {
             ..SyncGroupRequest::default()
         };
         self.client.turn_to_coordinator(&crew.group).await;
-        let asked = self.client.scene.now();
-        let answer = self.client.ask(5, &request, |cur, version| {
+        let requested = self.client.scene.now();
+        let received = self.client.call(5, &request, |cur, version| {
             let response = SyncGroupResponse::decode(cur, version)?;
             Ok((
                 ErrorCode(response.error_code),
                 consumer_protocol::partitions(response.assignment)?,
             ))
         });
-        match answer.await {
-            Some((ErrorCode::NONE, has)) => self.told(topic, asked, &has, is_guest),
+        match received.await {
+            Some((ErrorCode::NONE, has)) => self.told(topic, requested, &has, is_guest),
             Some((ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION, _)) => {}
             Some((ErrorCode::UNKNOWN_MEMBER_ID, _)) => self.forget(),
             other => self.wait_for_coordinator(other.map(|(code, _)| code)).await,
@@ -131,14 +131,14 @@ impl Member {
             ..HeartbeatRequest::default()
         };
         self.client.turn_to_coordinator(&crew.group).await;
-        let asked = self.client.scene.now();
-        let answer = self.client.ask(4, &request, |cur, version| {
+        let requested = self.client.scene.now();
+        let response = self.client.call(4, &request, |cur, version| {
             Ok(ErrorCode(HeartbeatResponse::decode(cur, version)?.error_code))
         });
-        let code = answer.await;
+        let code = response.await;
         // Success proves nothing: a coordinator that is loading accepts any heartbeat.
         if code != Some(ErrorCode::NONE) {
-            self.note_if_still_member(asked, code);
+            self.note_if_still_member(requested, code);
         }
         match code {
             Some(ErrorCode::NONE) => self.beat_at = self.client.scene.now() + crew.pace.beat,
@@ -163,7 +163,7 @@ impl Member {
             ..LeaveGroupRequest::default()
         };
         self.client.turn_to_coordinator(&self.crew.group).await;
-        let left = self.client.ask(5, &request, |cur, version| {
+        let left = self.client.call(5, &request, |cur, version| {
             Ok(ErrorCode(LeaveGroupResponse::decode(cur, version)?.error_code))
         });
         left.await;

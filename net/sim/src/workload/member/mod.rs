@@ -188,9 +188,15 @@ impl Member {
         self.modern = modern::State::default();
     }
 
-    /// Records a new assignment, from the response to a request sent at `asked`. With `goes_on`, partitions
+    /// Records a new assignment, from the response to a request sent at `requested`. With `goes_on`, partitions
     /// that it already had stay in the same period of ownership, so a commit still in flight remains valid.
-    fn told(&mut self, topic: Uuid, asked: Duration, partitions: &BTreeSet<i32>, goes_on: bool) {
+    fn told(
+        &mut self,
+        topic: Uuid,
+        requested: Duration,
+        partitions: &BTreeSet<i32>,
+        goes_on: bool,
+    ) {
         let former = std::mem::take(&mut self.former);
         for partition in partitions {
             let had = self.has.get(partition).map(|holding| holding.reign);
@@ -205,7 +211,7 @@ impl Member {
         self.client.scene.note(Event::Told(Told {
             group: self.crew.group.clone(),
             member: self.number,
-            asked,
+            requested,
             generation: self.epoch,
             alike: self.crew.is_alike(),
             has: has.collect(),
@@ -216,10 +222,10 @@ impl Member {
 
     /// Records that the member was still in the group, if the coordinator returns `code` only to known
     /// members.
-    fn note_if_still_member(&self, asked: Duration, code: Option<ErrorCode>) {
+    fn note_if_still_member(&self, requested: Duration, code: Option<ErrorCode>) {
         use ErrorCode as E;
         if let Some(E::NONE | E::ILLEGAL_GENERATION | E::REBALANCE_IN_PROGRESS) = code {
-            self.client.scene.note(Event::MembershipConfirmed { member: self.number, asked });
+            self.client.scene.note(Event::MembershipConfirmed { member: self.number, requested });
         }
     }
 
@@ -252,7 +258,7 @@ impl Member {
                 self.client.back_off().await;
             }
             Some(code) => {
-                let message = format!("{code} is no answer to member {}", self.number);
+                let message = format!("{code} is no response to member {}", self.number);
                 self.client.scene.violate("alive", message);
                 self.forget();
                 self.client.back_off().await;

@@ -45,7 +45,7 @@ impl Member {
             self.id = format!("member{}", self.number);
         }
         self.client.turn_to_coordinator(&self.crew.group).await;
-        let asked = self.client.scene.now();
+        let requested = self.client.scene.now();
         let Some(told) = self.say(topic).await else {
             self.modern.tells_all = true;
             return;
@@ -55,9 +55,9 @@ impl Member {
                 (self.modern.tells_owned, self.modern.tells_all) = (false, false);
                 self.epoch = told.epoch;
                 self.beat_at = self.client.scene.now() + self.crew.pace.beat;
-                self.note_if_still_member(asked, Some(told.code));
+                self.note_if_still_member(requested, Some(told.code));
                 if let Some(assignment) = told.assignment {
-                    self.take(topic, asked, assignment);
+                    self.take(topic, requested, assignment);
                     self.modern.tells_owned |= self.modern.standbys != told.standbys;
                     self.modern.standbys = told.standbys;
                 }
@@ -96,7 +96,7 @@ impl Member {
             ..ConsumerGroupHeartbeatRequest::default()
         };
         self.client.turn_to_coordinator(&self.crew.group).await;
-        let answer = self.client.ask(1, &request, |cur, version| {
+        let received = self.client.call(1, &request, |cur, version| {
             let response = ConsumerGroupHeartbeatResponse::decode(cur, version)?;
             let assignment = response.assignment.map(|assignment| {
                 let topics = assignment.topic_partitions.iter();
@@ -105,12 +105,12 @@ impl Member {
             let (code, epoch) = (ErrorCode(response.error_code), response.member_epoch);
             Ok(HeartbeatResult { code, epoch, assignment, standbys: BTreeSet::new() })
         });
-        answer.await
+        received.await
     }
 
     /// Accepts a new assignment. Partitions that are not in it are revoked a little later.
-    fn take(&mut self, topic: Uuid, asked: Duration, assignment: BTreeSet<i32>) {
-        self.told(topic, asked, &assignment, true);
+    fn take(&mut self, topic: Uuid, requested: Duration, assignment: BTreeSet<i32>) {
+        self.told(topic, requested, &assignment, true);
         // Acknowledge a changed assignment in the next heartbeat.
         self.modern.tells_owned = self.modern.target != assignment;
         self.modern.target = assignment;
@@ -154,17 +154,17 @@ impl Member {
     /// Sends a leave heartbeat. The member counts as gone whether or not a response arrives.
     pub(super) async fn leave_modern(&mut self) {
         if self.protocol == Protocol::Streams {
-            self.send_streams_heartbeat(LEAVES, false).await;
+            self.send_streams_heartbeat(LEAVE_GROUP_EPOCH, false).await;
             return;
         }
         let request = ConsumerGroupHeartbeatRequest {
             group_id: &self.crew.group,
             member_id: &self.id,
-            member_epoch: LEAVES,
+            member_epoch: LEAVE_GROUP_EPOCH,
             ..ConsumerGroupHeartbeatRequest::default()
         };
         self.client.turn_to_coordinator(&self.crew.group).await;
-        let left = self.client.ask(1, &request, |cur, version| {
+        let left = self.client.call(1, &request, |cur, version| {
             Ok(ErrorCode(ConsumerGroupHeartbeatResponse::decode(cur, version)?.error_code))
         });
         left.await;
@@ -172,4 +172,4 @@ impl Member {
 }
 
 /// The member epoch that means leaving the group.
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;

@@ -20,7 +20,7 @@ impl Member {
         let (position, reign) = (holding.position, holding.reign);
         let position = match position {
             Some(position) => position,
-            None => match self.ask_position(place).await {
+            None => match self.fetch_position(place).await {
                 Some(position) => position,
                 None => return,
             },
@@ -29,16 +29,16 @@ impl Member {
         if let Some(holding) = self.has.get_mut(&partition) {
             holding.position = Some(next);
         }
-        let asked = self.client.scene.now();
+        let requested = self.client.scene.now();
         let committer = Committer { generation: self.epoch, member: &self.id, reign };
         let commit = Commit { group: &self.crew.group, committer, place, offset: next };
         let code = self.client.commit(&commit).await;
-        self.note_if_still_member(asked, code);
-        self.take_refusal(code).await;
+        self.note_if_still_member(requested, code);
+        self.take_rejection(code).await;
     }
 
     /// Fetches the committed offset of a newly assigned partition.
-    async fn ask_position(&mut self, place: Place) -> Option<i64> {
+    async fn fetch_position(&mut self, place: Place) -> Option<i64> {
         // Classic members send no member id in OffsetFetch.
         let who = match self.protocol {
             Protocol::Classic => None,
@@ -46,7 +46,7 @@ impl Member {
         };
         let told = self.client.fetch_offset(&self.crew.group, who, place).await;
         let (code, offset) = told.map_or((None, -1), |(code, offset)| (Some(code), offset));
-        self.take_refusal(code).await;
+        self.take_rejection(code).await;
         (code == Some(ErrorCode::NONE)).then_some(offset.max(0))
     }
 
@@ -58,7 +58,7 @@ impl Member {
         self.wait_for_coordinator_unless_ok(told.map(|(code, _)| code)).await;
     }
 
-    async fn take_refusal(&mut self, code: Option<ErrorCode>) {
+    async fn take_rejection(&mut self, code: Option<ErrorCode>) {
         match code {
             // Send the next heartbeat now; its response brings the member up to date.
             Some(ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS) => {

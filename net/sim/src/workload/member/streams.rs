@@ -44,7 +44,7 @@ impl Member {
         };
         let version = i16::from(self.number % 2 == 1);
         self.client.turn_to_coordinator(&self.crew.group).await;
-        let response = self.client.ask(version, &request, |cur, version| {
+        let response = self.client.call(version, &request, |cur, version| {
             let response = StreamsGroupHeartbeatResponse::decode(cur, version)?;
             Ok(HeartbeatResult {
                 code: ErrorCode(response.error_code),

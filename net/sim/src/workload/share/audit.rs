@@ -43,7 +43,7 @@ impl Consumer {
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: GROUP, topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group].into() };
         self.client.turn_to_coordinator(GROUP).await;
-        let starts = self.client.ask(1, &request, |cur, version| {
+        let starts = self.client.call(1, &request, |cur, version| {
             let response = DescribeShareGroupOffsetsResponse::decode(cur, version)?;
             let mut starts = Vec::new();
             for group in &response.groups {

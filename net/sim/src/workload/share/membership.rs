@@ -79,7 +79,7 @@ impl Consumer {
         while !self.sessions.is_empty() {
             self.acknowledge(true).await;
         }
-        self.beat(LEAVES).await;
+        self.beat(LEAVE_GROUP_EPOCH).await;
         self.membership = Membership::new(&self.client.scene);
     }
 
@@ -92,7 +92,7 @@ impl Consumer {
             ..ShareGroupHeartbeatRequest::default()
         };
         self.client.turn_to_coordinator(GROUP).await;
-        let response = self.client.ask(1, &request, |cur, version| {
+        let response = self.client.call(1, &request, |cur, version| {
             let response = ShareGroupHeartbeatResponse::decode(cur, version)?;
             let assignment = response.assignment.map(|assignment| {
                 let topics = assignment.topic_partitions.iter();
@@ -133,7 +133,7 @@ impl Client {
         let request =
             IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
         self.turn_to_any();
-        let code = self.ask(1, &request, |cur, version| {
+        let code = self.call(1, &request, |cur, version| {
             let response = IncrementalAlterConfigsResponse::decode(cur, version)?;
             Ok(response.responses.first().map(|it| ErrorCode(it.error_code)))
         });
@@ -144,6 +144,6 @@ impl Client {
 }
 
 /// The member epoch that means leaving the group.
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;
 const GROUP_RESOURCE: i8 = 32;
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);

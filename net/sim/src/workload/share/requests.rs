@@ -65,7 +65,7 @@ impl Consumer {
             topics: vec![FetchTopic { topic_id, partitions: partitions.collect() }].into(),
             forgotten_topics_data: vec![forgotten].into(),
         };
-        let response = self.client.ask(version, &request, |cur, version| {
+        let response = self.client.call(version, &request, |cur, version| {
             let response = ShareFetchResponse::decode(cur, version)?;
             let (mut scratch, mut outcomes) = (Scratch::default(), BTreeMap::new());
             for topic in &response.responses {
@@ -106,7 +106,7 @@ impl Consumer {
             topics: vec![topic].into(),
         };
         let version = *self.client.rng.pick(&[1, 2]);
-        let response = self.client.ask(version, &request, |cur, version| {
+        let response = self.client.call(version, &request, |cur, version| {
             let response = ShareAcknowledgeResponse::decode(cur, version)?;
             let mut outcomes = BTreeMap::new();
             for topic in &response.responses {

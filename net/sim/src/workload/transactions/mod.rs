@@ -28,7 +28,7 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 
 pub(crate) use self::ledger::Ledger;
-use super::produce::answers;
+use super::produce::outcomes;
 use super::{Client, Scene};
 use crate::history::Place;
 use crate::rng::Rng;
@@ -79,7 +79,7 @@ impl Client {
             transaction_timeout_ms: TIMEOUT_MS,
             ..InitProducerIdRequest::default()
         };
-        let told = self.ask(5, &request, |cur, version| {
+        let told = self.call(5, &request, |cur, version| {
             let told = InitProducerIdResponse::decode(cur, version)?;
             Ok((ErrorCode(told.error_code), (told.producer_id, told.producer_epoch)))
         });
@@ -102,7 +102,7 @@ impl Client {
             ..FindCoordinatorRequest::default()
         };
         self.turn_to_any();
-        let found = self.ask(4, &request, |cur, version| {
+        let found = self.call(4, &request, |cur, version| {
             let response = FindCoordinatorResponse::decode(cur, version)?;
             let found = response.coordinators.first();
             Ok(found.map(|found| (ErrorCode(found.error_code), found.node_id)))
@@ -173,11 +173,11 @@ impl Client {
         };
         for _ in 0..TRIES {
             self.turn_to_leader(Place { topic, partition: partitions[0] }).await;
-            let Some(told) = self.ask(13, &request, answers).await else { continue };
-            let refused = told.iter().map(|told| told.code).find(|code| !code.is_ok());
+            let Some(told) = self.call(13, &request, outcomes).await else { continue };
+            let rejected = told.iter().map(|told| told.code).find(|code| !code.is_ok());
             self.scene
-                .say(|| format!("transaction {number} writes to {partitions:?}: {refused:?}"));
-            match refused {
+                .say(|| format!("transaction {number} writes to {partitions:?}: {rejected:?}"));
+            match rejected {
                 None => return Some(()),
                 Some(code) if may_pass(code) => self.back_off().await,
                 Some(_) => return None,
@@ -204,7 +204,7 @@ impl Client {
             if !self.scene.is_alone() && self.find_transactions(id).await.is_none() {
                 continue;
             }
-            let told = self.ask(5, &request, |cur, version| {
+            let told = self.call(5, &request, |cur, version| {
                 let told = EndTxnResponse::decode(cur, version)?;
                 Ok((ErrorCode(told.error_code), (told.producer_id, told.producer_epoch)))
             });
@@ -239,12 +239,12 @@ impl Client {
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
         self.turn_to_any();
         let made = self
-            .ask(7, &request, |cur, version| CreateTopicsResponse::decode(cur, version).map(drop));
+            .call(7, &request, |cur, version| CreateTopicsResponse::decode(cur, version).map(drop));
         made.await?;
         let topics = [MetadataRequestTopic { name: Some(LEDGER), ..Default::default() }];
         let request =
             MetadataRequest { topics: Some((&topics).into()), ..MetadataRequest::default() };
-        let found = self.ask(12, &request, |cur, version| {
+        let found = self.call(12, &request, |cur, version| {
             let response = MetadataResponse::decode(cur, version)?;
             let topic = response.topics.first().filter(|topic| topic.error_code == 0);
             Ok(topic.map(|topic| topic.topic_id))

@@ -105,7 +105,7 @@ impl Client {
             let part = topic.and_then(|topic| topic.partitions.first());
             Ok(part.filter(|part| part.error_code == 0).map(|part| committed(&part, from)))
         };
-        match self.ask(16, &request, read).await?? {
+        match self.call(16, &request, read).await?? {
             Ok(part) => {
                 let Part { seen, next, aborted, .. } = &part;
                 self.scene.say(|| {

@@ -50,7 +50,7 @@ fn it_holds_the_metadata_and_no_partitions() {
         assert_eq!(create_topic(&node), ErrorCode::NONE);
         node.crash(Crash::PowerLoss);
         assert_serves_topic(&mut node);
-        let report = node.ask(true).expect("a report");
+        let report = node.call(true).expect("a report");
         let registered = report.image.brokers().get(report.node).expect("registered");
         assert_eq!((registered.directories.len(), report.disks.len()), (1, 2));
         let files = tree(&node);

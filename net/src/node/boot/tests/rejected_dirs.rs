@@ -75,7 +75,7 @@ fn assert_rejected(case: &Case) {
     node.set(case.settings);
     let held = node.on_node(case.mischief);
     let before = tree(&node);
-    assert!(!node.try_boot(), "{:?}: not refused", case.words);
+    assert!(!node.try_boot(), "{:?}: not rejected", case.words);
     let why = node.why();
     for word in case.words {
         assert!(why.contains(word), "{word:?} is not in: {why}");

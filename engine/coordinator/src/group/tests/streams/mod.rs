@@ -104,8 +104,8 @@ fn begin(world: &mut World, heartbeat: StreamsHeartbeat) -> Ticket {
 }
 
 fn response(world: &mut World, ticket: Ticket) -> Result<StreamsOutcome, Rejection> {
-    match world.answers.remove(&ticket) {
-        Some(Answer::Streams(outcome)) => outcome.map(|outcome| *outcome),
+    match world.responses.remove(&ticket) {
+        Some(Response::Streams(outcome)) => outcome.map(|outcome| *outcome),
         other => panic!("{other:?}"),
     }
 }

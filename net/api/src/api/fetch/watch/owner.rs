@@ -125,7 +125,7 @@ fn start(
     let bound = call.bound;
     let describe = |(part, partition): &(FetchPart, Rc<Partition>)| {
         let (offsets, epoch) = (partition.offsets(), partition.leader_epoch());
-        let diverging = partition.leaves(end_of(&offsets, bound), Some(epoch));
+        let diverging = partition.diverging_epoch(end_of(&offsets, bound), Some(epoch));
         let end_epoch = if matches!(diverging, Ok(None)) { epoch } else { LeaderEpoch::NONE };
         WatchedPart { part: *part, offsets, end_epoch }
     };

@@ -245,7 +245,7 @@ async fn list_offset(
     timestamp: i64,
 ) -> Result<Result<Offset, ErrorCode>, FetchError> {
     let request = list_offsets_request(core, partition, epoch, timestamp);
-    Ok(listed_offset(&channel.ask(&request, RESPONSE_TIMEOUT).await?)?)
+    Ok(listed_offset(&channel.call(&request, RESPONSE_TIMEOUT).await?)?)
 }
 
 /// Like `list_offset`, on a shared connection, for the tasks that run beside the fetchers.
@@ -258,7 +258,7 @@ pub(super) async fn list_offset_at(
 ) -> Result<Offset, String> {
     let endpoint = core.peers.broker_endpoint(leader).ok_or("the leader has no address")?;
     let request = list_offsets_request(core, partition, epoch, timestamp);
-    let response = core.peers.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await;
+    let response = core.peers.brokers.call(&endpoint, &request, RESPONSE_TIMEOUT).await;
     let listed = response.and_then(|frame| listed_offset(&frame));
     listed.map_err(|error| error.to_string())?.map_err(rejected)
 }

@@ -35,7 +35,7 @@ async fn close_session(core: &Core, channel: Channel, closing: Closing) -> Resul
         let (session_id, session_epoch) = (session.id(), CLOSES);
         let from = replica_request(core, &channel)?;
         let request = FetchRequest { session_id, session_epoch, max_wait_ms: 0, ..from };
-        channel.ask(&request, RESPONSE_TIMEOUT).await?;
+        channel.call(&request, RESPONSE_TIMEOUT).await?;
     }
     Ok(())
 }

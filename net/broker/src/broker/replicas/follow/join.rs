@@ -185,7 +185,7 @@ impl Join {
     async fn send<'q>(&self, request: &impl Message<'q>) -> Result<PeerResponse, String> {
         let peers = &self.core.peers;
         let endpoint = peers.broker_endpoint(self.leader).ok_or("the leader has no address")?;
-        let response = peers.brokers.ask(&endpoint, request, RESPONSE_TIMEOUT).await;
+        let response = peers.brokers.call(&endpoint, request, RESPONSE_TIMEOUT).await;
         response.map_err(|error| error.to_string())
     }
 }

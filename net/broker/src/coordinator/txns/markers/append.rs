@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use cold::join_all;
-use coordinator::group::Answer;
+use coordinator::group::Response;
 use coordinator::host::TxnEnd;
 use engine::batch::BatchOptions;
 use engine::batch::control::EndTxnMarker;
@@ -73,9 +73,9 @@ async fn mark_offsets(
     // A transaction coordinator expects partition leader errors, not group coordinator errors.
     let elsewhere = |_| ErrorCode::NOT_LEADER_OR_FOLLOWER;
     let host = core.groups.host(partition.partition().0).map_err(elsewhere)?;
-    let result = host.ask(|shard, _, ticket| shard.end_txn(ticket, end)).await;
+    let result = host.call(|shard, _, ticket| shard.end_txn(ticket, end)).await;
     match result.map_err(elsewhere)? {
-        Answer::Parts(result) => result.map(drop).map_err(|error| error.code()),
+        Response::Parts(result) => result.map(drop).map_err(|error| error.code()),
         _ => unreachable!("ending a transaction gets a Parts response"),
     }
 }

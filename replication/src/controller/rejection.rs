@@ -6,7 +6,7 @@ use std::fmt;
 /// The rejection of a request or of one part of it. The cause is always the request or a transient
 /// state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// Which of Kafka's errors this is.
     pub kind: ErrorKind,
     /// The message; `None` for the standard text of the error code.
@@ -91,7 +91,7 @@ pub enum ErrorKind {
     UnknownServerError,
 }
 
-impl Refusal {
+impl Rejection {
     /// A rejection with its own message.
     pub(super) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         let mut message = message.into();
@@ -117,7 +117,7 @@ fn cut(message: &mut String) {
 /// The maximum length of an error message; nobody reads more.
 const MESSAGE_LEN_MAX: usize = 2048;
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.message {
             Some(message) => write!(f, "{:?}: {message}", self.kind),
@@ -126,4 +126,4 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for Rejection {}

@@ -29,20 +29,20 @@ pub(super) struct Caller {
     /// How many bytes of the request after `head` are still to come.
     left: usize,
     /// Responses that have not been sent yet.
-    answers: Vec<u8>,
+    responses: Vec<u8>,
     /// For each disk write in flight, in order, the size of the responses that wait for it.
     promised: VecDeque<usize>,
 }
 
 impl Caller {
     pub(super) fn new(stream: TcpStream) -> Self {
-        let (answers, promised) = (Vec::new(), VecDeque::new());
-        Self { stream, head: [0; HEAD_BYTES], known: 0, left: 0, answers, promised }
+        let (responses, promised) = (Vec::new(), VecDeque::new());
+        Self { stream, head: [0; HEAD_BYTES], known: 0, left: 0, responses, promised }
     }
 
     /// Consumes received bytes, and queues a response for every complete request.
-    fn take(&mut self, mut bytes: &[u8], answer: &[u8]) {
-        let answers = &mut self.answers;
+    fn take(&mut self, mut bytes: &[u8], response: &[u8]) {
+        let responses = &mut self.responses;
         while !bytes.is_empty() {
             if self.known < HEAD_BYTES {
                 let (head, rest) = bytes.split_at(bytes.len().min(HEAD_BYTES - self.known));
@@ -59,9 +59,9 @@ impl Caller {
             self.left -= passed;
             bytes = &bytes[passed..];
             if self.left == 0 {
-                let at = answers.len() + LENGTH_BYTES;
-                answers.extend_from_slice(answer);
-                answers[at..][..CORRELATION_BYTES]
+                let at = responses.len() + LENGTH_BYTES;
+                responses.extend_from_slice(response);
+                responses[at..][..CORRELATION_BYTES]
                     .copy_from_slice(&self.head[HEAD_BYTES - CORRELATION_BYTES..]);
                 self.known = 0;
             }
@@ -72,7 +72,7 @@ impl Caller {
     /// any.
     fn promise(&mut self) -> &mut Self {
         let promised: usize = self.promised.iter().sum();
-        self.promised.push_back(self.answers.len() - promised);
+        self.promised.push_back(self.responses.len() - promised);
         self
     }
 
@@ -80,15 +80,15 @@ impl Caller {
     fn keep_promise(&mut self) -> usize {
         let sent = self.promised.pop_front().unwrap_or_default();
         // If sending fails, the next receive fails too and handles it.
-        let _ = self.stream.write_all(&self.answers[..sent]);
-        self.answers.drain(..sent);
+        let _ = self.stream.write_all(&self.responses[..sent]);
+        self.responses.drain(..sent);
         sent
     }
 }
 
 /// The totals of a responding thread.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Answered {
+pub(super) struct Served {
     pub(super) requests: u64,
     /// The thread's CPU time in seconds.
     pub(super) cpu_s: f64,
@@ -96,11 +96,11 @@ pub(super) struct Answered {
 
 /// Responds to requests until all connections are closed. With a `Keeper`, which writes requests to disk,
 /// responds only once a request is durable.
-pub(super) fn answer_all(
+pub(super) fn respond_to_all(
     mut callers: Vec<Caller>,
-    answer: &[u8],
+    response: &[u8],
     mut keeper: Option<Keeper>,
-) -> Result<Answered> {
+) -> Result<Served> {
     let began = Stopwatch::of_thread();
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let watch = |fd: BorrowedFd<'_>, number: u64| {
@@ -136,7 +136,7 @@ pub(super) fn answer_all(
             };
             match caller.stream.read(room) {
                 Ok(read @ 1..) => {
-                    caller.take(&room[..read], answer);
+                    caller.take(&room[..read], response);
                     match &mut keeper {
                         Some(keeper) => keeper.take(read),
                         None => sent += caller.promise().keep_promise(),
@@ -159,17 +159,17 @@ pub(super) fn answer_all(
         }
     }
     let cpu_s = began.elapsed_s() + ring_workers_s()?;
-    Ok(Answered { requests: (sent / answer.len()) as u64, cpu_s })
+    Ok(Served { requests: (sent / response.len()) as u64, cpu_s })
 }
 
 /// The response to every request, with a placeholder for the correlation id.
-pub(super) fn answer(partitions: usize) -> Result<Vec<u8>> {
+pub(super) fn response(partitions: usize) -> Result<Vec<u8>> {
     let parts: Vec<_> = (0..partitions as i32)
         .map(|index| PartitionProduceResponse { index, ..Default::default() })
         .collect();
     let topics =
         [TopicProduceResponse { partition_responses: (&parts).into(), ..Default::default() }];
-    let answer = ProduceResponse { responses: (&topics).into(), ..Default::default() };
+    let response = ProduceResponse { responses: (&topics).into(), ..Default::default() };
     let header = RequestHeader {
         api: ProduceRequest::API,
         api_version: VERSION,
@@ -179,7 +179,7 @@ pub(super) fn answer(partitions: usize) -> Result<Vec<u8>> {
     let mut w = Writer::new();
     let frame = w.begin_frame();
     header.response().encode(&mut w, ProduceRequest::API, VERSION);
-    schema::encode(&answer, &mut w, VERSION)?;
+    schema::encode(&response, &mut w, VERSION)?;
     w.end_frame(frame)?;
     Ok(w.into_bytes())
 }
@@ -202,11 +202,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_requests_are_answered_however_they_come() {
+    fn whole_requests_get_responses_however_they_come() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
         let mut caller = Caller::new(stream);
-        let answer = answer(1).expect("a small answer");
+        let response = response(1).expect("a small response");
         let mut requests = Vec::new();
         for (correlation, len) in [(7_u32, 0), (8, 1), (9, 300)] {
             requests.extend((8 + len as u32).to_be_bytes());
@@ -215,12 +215,12 @@ mod tests {
             requests.extend(vec![1; len]);
         }
         for step in [1, 5, 13, 1000] {
-            caller.answers.clear();
+            caller.responses.clear();
             for piece in requests.chunks(step) {
-                caller.take(piece, &answer);
+                caller.take(piece, &response);
             }
             let named: Vec<u8> =
-                caller.answers.chunks(answer.len()).map(|answer| answer[7]).collect();
+                caller.responses.chunks(response.len()).map(|response| response[7]).collect();
             assert_eq!((named, caller.known), (vec![7, 8, 9], 0), "in steps of {step}");
         }
     }
