@@ -13,7 +13,7 @@ use engine::ids::Offset;
 use engine::producer::txn_index::TxnIndex;
 
 use crate::segment::{SegmentReader, Tail, base_offset, extension, read_index, read_time_index};
-use crate::{records, remote};
+use crate::{records, tier};
 
 /// How much to print.
 #[derive(Debug, Clone, Copy)]
@@ -219,7 +219,7 @@ fn contents_of(
         Decoder::Metadata => records::of_metadata(offset, value),
         Decoder::Groups => records::of_groups(offset, key, value),
         Decoder::ShareStates => records::of_share_states(offset, key, value),
-        Decoder::RemoteSegments => (None, Some(remote::of_record(offset, value))),
+        Decoder::RemoteSegments => (None, Some(tier::of_record(offset, value))),
     };
     let key = key.map(|key| format!("key: {key}"));
     key.into_iter().chain(value.map(|value| format!("payload: {value}")))
@@ -251,7 +251,7 @@ fn dump_aborted(path: &Path) -> Result<()> {
 
 fn dump_remote_segments(path: &Path) -> Result<()> {
     let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
-    match remote::of_catalog(&bytes) {
+    match tier::of_catalog(&bytes) {
         Ok(lines) => lines.iter().for_each(|line| println!("{line}")),
         Err(error) => println!("Unusable, so the broker reads __remote_log_metadata: {error:#}"),
     }

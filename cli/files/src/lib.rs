@@ -7,6 +7,6 @@ pub mod dump;
 mod gaps;
 mod json;
 pub mod records;
-mod remote;
 pub mod segment;
+mod tier;
 pub mod verify;

@@ -15,7 +15,7 @@
 //! | records come in | `write`, `appender`, `flush`, `journal`, `epochs` |
 //! | records are read | `reader`, `time`, `segments`, `segment`, `blocks` (checksums) |
 //! | records go | `retention`, `start_file`, `truncate`, `restart`, `clean` (compaction) |
-//! | they are copied to an object store | `tiered` |
+//! | they are copied to an object store | `tier` |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
 //! | it moves to another core | `handover` |
@@ -64,7 +64,7 @@ mod segments;
 mod site;
 mod start_file;
 mod text;
-mod tiered;
+mod tier;
 mod time;
 mod truncate;
 mod write;
@@ -96,9 +96,9 @@ pub(crate) use segment::Segment;
 pub use segment_lru::ShelfLimits;
 use segments::Segments;
 use start_file::StartFile;
-use tiered::Tiering;
-pub use tiered::{ClosedSegment, RemoteStart, SegmentFiles};
-pub(crate) use tiered::{TieredRetention, Uploaded};
+use tier::Tiering;
+pub use tier::{ClosedSegment, RemoteStart, SegmentFiles};
+pub(crate) use tier::{TieredRetention, Uploaded};
 pub(crate) use write::Load;
 
 use crate::batch::header::BatchView;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 
 use super::log_start::LogStart;
-use super::remote::{Remote, RemoteState};
 use super::role::Role;
+use super::tier::{Remote, RemoteState};
 use super::{Partition, PartitionSpec, RecoveryReport};
 use crate::cx::EngineCx;
 use crate::error::LogError;

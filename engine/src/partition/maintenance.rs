@@ -7,7 +7,7 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
-use super::remote::Retention;
+use super::tier::Retention;
 use super::{Partition, moving};
 use crate::error::{AppendError, LogError, ReadError};
 use crate::ids::{LeaderEpoch, Offset};

@@ -8,7 +8,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
 use super::read::ReadBound;
-use super::remote::Searched;
+use super::tier::Searched;
 use crate::batch::BatchHeader;
 use crate::batch::search::Dated;
 use crate::error::ReadError;

@@ -7,8 +7,8 @@ use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
 
 use super::Partition;
-use super::remote::Step;
 use super::state::Offsets;
+use super::tier::Step;
 use crate::batch::ReadRange;
 use crate::buf::Slice;
 use crate::error::{ReadError, RemoteError};

@@ -51,7 +51,7 @@ mod rejection;
 pub mod restore;
 mod schema_validation;
 mod sessions;
-pub mod tiering;
+pub mod tier;
 pub mod tokens;
 pub mod update_features;
 

@@ -6,7 +6,7 @@ mod leave;
 mod recovery;
 mod restore;
 mod schema_validation;
-mod tiering;
+mod tier;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
 use super::brokers::RegisterBroker;

@@ -30,7 +30,7 @@ use super::repair::Repair;
 use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
-use super::tiered::is_undecided;
+use super::tier::is_undecided;
 use super::{FileKind, text};
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;

@@ -42,7 +42,7 @@ mod sequences;
 mod shared_journal;
 mod shortage;
 mod side_faults;
-mod tiered;
+mod tier;
 mod trim;
 mod txn_check;
 mod upkeep;

@@ -13,7 +13,7 @@ mod members;
 mod permanent;
 mod resolver;
 pub(crate) mod settings;
-mod tiered;
+mod tier;
 mod voters;
 
 use std::cell::Cell;

@@ -19,7 +19,7 @@ use self::restore::Loss;
 use crate::history::tier::{PREFIX, TierStep, parse, place};
 use crate::invariants::leftovers::{self, Contents};
 use crate::rng::Rng;
-use crate::workload::{Client, Scene, tiered};
+use crate::workload::{Client, Scene, tier};
 
 /// The tiered storage of one run. It has its own random generator, so that other runs keep their histories.
 pub(crate) struct Tiering {
@@ -81,7 +81,7 @@ impl Tiering {
     pub(crate) fn start(&mut self, scene: &Rc<Scene>, brokers: Vec<NodeId>) {
         // At the usual pace, a run would be over before its first upload.
         scene.leisure.set(scene.leisure.get().max(*self.rng.pick(&[10, 30, 60])));
-        scene.start(&mut self.rng, tiered::run);
+        scene.start(&mut self.rng, tier::run);
         let (bucket, loss) = (self.world.bucket(), Rc::clone(&self.loss));
         scene.start(&mut self.rng, |client| restore::await_loss(client, bucket.clone(), loss));
         scene.start(&mut self.rng, |client| store_faults::run(client, bucket, brokers));

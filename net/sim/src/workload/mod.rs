@@ -20,7 +20,7 @@ mod reading;
 pub(crate) mod reassign;
 mod routes;
 mod share;
-pub(crate) mod tiered;
+pub(crate) mod tier;
 pub(crate) mod transactions;
 
 use std::cell::{Cell, RefCell};

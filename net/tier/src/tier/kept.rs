@@ -8,7 +8,7 @@ use config::Config;
 use engine::ids::TopicId;
 use engine::tier::record::SegmentState;
 use replication::controller::restore::Undelete;
-use replication::controller::tiering::deleted_at;
+use replication::controller::tier::deleted_at;
 use replication::image::Image;
 use wire::msg::describe_facts::{KeptFacts, kept};
 

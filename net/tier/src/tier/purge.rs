@@ -4,7 +4,7 @@ use cold::BTreeMap;
 use engine::ids::TopicId;
 use engine::tier::record::{RemoteSegment, SegmentId};
 use operations::words;
-use replication::controller::tiering::deleted_at;
+use replication::controller::tier::deleted_at;
 use replication::image::Image;
 
 use super::check::Ledgers;

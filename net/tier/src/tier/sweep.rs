@@ -11,7 +11,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::tier::Tier;
 use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
 use futures_util::{StreamExt, stream};
-use replication::controller::tiering::deletions;
+use replication::controller::tier::deletions;
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::primitives::Uuid;

@@ -25,15 +25,15 @@
 //! A follower (replica id 0 or higher) reads up to the log end offset. Its fetch offset shows what
 //! it has on disk, which advances the high watermark and lets it join the ISR (`broker::replicas`).
 //! Responses to followers have their own memory budget. Below the local start, a consumer is
-//! served from the object store (`remote`), and a follower gets OFFSET_MOVED_TO_TIERED_STORAGE.
+//! served from the object store (`tier`), and a follower gets OFFSET_MOVED_TO_TIERED_STORAGE.
 
 mod cores;
 mod owner;
 pub mod plan;
 mod quorum;
-mod remote;
 mod response;
 pub mod session;
+mod tier;
 mod usual;
 mod wait;
 pub mod watch;

@@ -14,7 +14,7 @@ use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, ForgottenTopic};
 use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough, serve_call};
-use super::remote::is_only_failures;
+use super::tier::is_only_failures;
 use super::usual::{self, requested_partitions, topic_ref};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};

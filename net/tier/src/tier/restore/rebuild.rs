@@ -18,7 +18,7 @@ use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use operations::words;
 use replication::controller::restore::Undelete;
-use replication::controller::tiering::deleted_at;
+use replication::controller::tier::deleted_at;
 use replication::cores::PartitionKey;
 use wire::msg::describe_facts::kept;
 use wire::primitives::Uuid;

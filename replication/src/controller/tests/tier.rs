@@ -1,5 +1,5 @@
 use super::*;
-use crate::controller::tiering::{DELETIONS_MAX, deleted_at, deletions};
+use crate::controller::tier::{DELETIONS_MAX, deleted_at, deletions};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 
 const ON: &str = "remote.storage.enable";
