@@ -130,6 +130,11 @@ fn nothing_is_left_unfinished() {
 }
 
 #[test]
+fn names_follow_the_glossary() {
+    assert_kept(marks::glossary);
+}
+
+#[test]
 fn no_test_is_ignored() {
     assert_kept(marks::ignored_tests);
 }

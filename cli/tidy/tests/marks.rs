@@ -20,6 +20,24 @@ pub(super) fn unfinished(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
+/// Names use the words of the glossary in the contributor's guide.
+pub(super) fn glossary(tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for source in &tree.rust {
+        for token in &source.tokens {
+            let word = match token.text.as_str() {
+                "ask" | "Ask" | "asked" => "request or call",
+                "answer" | "Answer" | "answers" | "answered" => "response",
+                "refusal" | "Refusal" => "rejection",
+                _ => continue,
+            };
+            let what = format!("write {word} instead of {}", token.text);
+            findings.push(Finding { path: source.path.clone(), line: token.line, what });
+        }
+    }
+    findings
+}
+
 /// A test that is not run proves nothing.
 pub(super) fn ignored_tests(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -76,6 +94,12 @@ mod tests {
             assert_eq!(count(super::unfinished, "net/src/a.rs", &text(name)), 1);
         }
         assert_eq!(count(super::unfinished, "net/src/a.rs", &text("println")), 0);
+    }
+
+    #[test]
+    fn a_name_outside_the_glossary_is_found() {
+        assert_eq!(count(super::glossary, "net/src/a.rs", "fn ask() -> Answer {}"), 2);
+        assert_eq!(count(super::glossary, "net/src/a.rs", "fn task() { \"ask\" }"), 0);
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! The interface between a coordinator and the host that drives it.
 //!
 //! ```text
-//!                    records of the partition            requests, time, answers of others
+//!                    records of the partition            requests, time, responses
 //!                              │                                        │
 //!                     replay … loaded                                   ▼
-//! host ◀── Answer(ticket) ──────────────────────────────────────── coordinator
+//! host ◀── Response(ticket) ────────────────────────────────────── coordinator
 //!      ◀── Append(id, records) ── log ──▶ appended(id, outcome) ──────▶
-//!      ◀── Ask(request) ── other brokers or cores ──▶ their answer ───▶
+//!      ◀── HostRequest ── other brokers or cores ──▶ their response ──▶
 //! ```
 //!
 //! The host must guarantee the following:

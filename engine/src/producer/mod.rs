@@ -1,7 +1,7 @@
 //! A partition's state for its idempotent and transactional producers.
 //!
 //! ```text
-//!            ┌ duplicate ─► the answer of the first time
+//!            ┌ duplicate ─► the response of the first time
 //! batch ─► plan ─ error  ─► fenced, out of order, not in a transaction
 //!            └ append ─► (the log appends) ─► apply ─► entries, open transactions, aborted list
 //! ```

@@ -1,7 +1,7 @@
 //! Metrics and health checks: gathered from all cores and served over HTTP.
 //!
 //! ```text
-//! GET /metrics ─▶ http ─▶ reporter ── Ask ─▶ core 0: gather ── GatherCounts ─▶ every core ── CoreReport ─┐
+//! GET /metrics ─▶ http ─▶ reporter ─ call ─▶ core 0: gather ── GatherCounts ─▶ every core ── CoreReport ─┐
 //!                           ▲                                                                        │
 //!       text ◀─ digest ─────┴────────────────────── Report ◀─────────────────────────────────────────┘
 //! ```

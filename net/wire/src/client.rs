@@ -233,12 +233,12 @@ mod tests {
         let mut client = serving(12, 0, 3);
         let (frame, sent) = client.request(&HeartbeatRequest::default()).expect("it is served");
         assert_eq!((sent.version(), frame.get(4..8)), (3, Some(&[0, 12, 0, 3][..])));
-        let response: HeartbeatResponse = {
-            let bytes = received(1, 3);
+        let decoded: HeartbeatResponse = {
+            let bytes = response(1, 3);
             sent.read(&bytes).expect("the response to this request")
         };
-        assert_eq!(response.error_code, 27);
-        let other = sent.read::<HeartbeatResponse>(&received(2, 3));
+        assert_eq!(decoded.error_code, 27);
+        let other = sent.read::<HeartbeatResponse>(&response(2, 3));
         assert_eq!(other, Err(ClientError::CorrelationMismatch { responded: 2, requested: 1 }));
     }
 

@@ -8,7 +8,7 @@
 //! request ──▶ Controller::<operation>(turn, request) ──▶ Decision { records, outcome }
 //!                      │ pending image                        │ append, sync, commit
 //!                      ▼                                      ▼
-//!              next request sees it                    outcome is answered
+//!              next request sees it                    outcome is returned
 //! ```
 //!
 //! If an append fails, everything proposed after it is void: the caller drops the controller and

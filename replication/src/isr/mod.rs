@@ -7,7 +7,7 @@
 //! ```text
 //!  fetch of a replica ──┐                 ┌─▶ acks: how far the leader may acknowledge
 //!  metadata ────────────┼─▶ Isr::handle ──┤       (Partition::set_ack_limit)
-//!  controller's answer ─┤                 └─▶ propose: another in-sync set, for AlterPartition
+//!  controller responds ─┤                 └─▶ propose: another in-sync set, for AlterPartition
 //!  a tick now and then ─┘
 //! ```
 //!

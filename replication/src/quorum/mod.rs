@@ -10,7 +10,7 @@
 //! Unattached ───────────────▶ Prospective ─────────────────▶ Candidate ──────────────▶ Leader
 //!     ▲  ▲                     ▲  │ leader known                                         │
 //!     │  │        fetch timeout│  ▼                                                      │
-//!     │  └──── higher epoch ── Follower ◀── BeginQuorumEpoch, answers                    │
+//!     │  └──── higher epoch ── Follower ◀── BeginQuorumEpoch, responses                  │
 //!     └───────────────────────────────── Resigned ◀── restart, shutdown, quorum lost ────┘
 //! ```
 //!

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! decided ──▶ by leader ──▶ queue of a broker ──▶ request ──▶ written: the partition is done
-//!                 ▲                                  └──────▶ not now, or no answer
+//!                 ▲                                  └──────▶ not now, or no response
 //!                 └──────────────── a while later ───────────────────┘
 //! ```
 //!

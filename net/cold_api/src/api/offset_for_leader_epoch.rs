@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
                 Ok((key, home)) => {
                     let known = LeaderEpoch(requested.current_leader_epoch);
                     let wanted = LeaderEpoch(requested.leader_epoch);
-                    scatter.add(home.core, slot, FindEpochEnd { key, known, wanted });
+                    scatter.add(home.core, slot, FindEpochEnd { key, known, requested: wanted });
                     Ok(None)
                 }
             });

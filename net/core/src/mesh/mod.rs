@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! calling core                                        serving core
-//!   ask(to, request)     ── Request { ticket, .. } ─▶  serve: polled once at once,
-//!   Answer (a future)    ◀─ Reply { ticket, .. } ────  the rest in a task if it must wait
+//!   call(to, request)    ── Request { ticket, .. } ─▶  serve: polled once at once,
+//!   PendingReply         ◀─ Reply { ticket, .. } ────  the rest in a task if it must wait
 //! ```
 //!
 //! This module does not know what the messages contain: a [`Host`] names their types and handles

@@ -417,7 +417,7 @@ impl MetadataReplica {
                 // Wake the fetch loop, which finds the leader through the other controllers.
                 Effect::FindLeader => self.progress.note(),
                 Effect::Send { to, request } => self.send(to, request),
-                Effect::Response { received, .. } => response = Some(received),
+                Effect::Response { response: received, .. } => response = Some(received),
                 Effect::SetTimer { timer, at } => self.clock.set(timer, at),
                 effect => {
                     return Err(format!(

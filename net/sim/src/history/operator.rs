@@ -88,7 +88,7 @@ pub(crate) struct Well {
 pub(crate) struct InSync {
     pub at: PartitionName,
     pub machine: u16,
-    /// The records for which it answers.
+    /// The records for which it is responsible.
     pub due: std::ops::Range<usize>,
     /// The records on its disk, or in the object store that it uses.
     pub held: BTreeSet<usize>,

@@ -154,7 +154,7 @@ impl Request {
         let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
         let (changed, forgotten) = (take(&mut self.requested), take(&mut self.forgotten));
         let resuming = Resuming { id, epoch, by_id, changed, forgotten };
-        match session::call_owners(&cx.core, holder, SessionCall::Resume(resuming)).await {
+        match session::send_request(&cx.core, holder, SessionCall::Resume(resuming)).await {
             Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => self.requested = requested,
             Ok(_) => return Ok(SessionUse::None),
             Err(error) => return Err(error.code()),
@@ -354,7 +354,7 @@ impl Plan {
         call: impl Fn(Parts<P>) -> FetchCall,
     ) -> Fetched {
         let mut found = self.nothing_found();
-        for (slot, outcome) in scatter.call_owners(cx, call).await {
+        for (slot, outcome) in scatter.call(cx, call).await {
             found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
         }
         found

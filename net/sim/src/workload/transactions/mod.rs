@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! take the id over ─▶ write to some partitions, in one step or more ─▶ commit or abort ─▶ the next one
-//!        ▲                              │ refused, or no answer                  │
+//!        ▲                              │ rejected, or no response               │
 //!        └──────────────────────────────┴────────────────────────────────────────┘
 //! ```
 //!

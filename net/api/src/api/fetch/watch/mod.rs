@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Watches belong to the connection, so they serve requests with and without a fetch session, and end
-//! when it closes or moves. They only save calls. Whatever a watch cannot answer exactly as the owner core
+//! when it closes or moves. They only save calls. Whatever a watch cannot serve exactly as the owner core
 //! would, is sent to that core, and so is everything for which the core has no room. Permissions, quotas
 //! and the owner of each partition are still checked for every request.
 //!
