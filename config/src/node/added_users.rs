@@ -10,7 +10,8 @@ use crate::keys::Settings;
 use crate::sasl::MechanismKind;
 
 impl AtStart {
-    /// Admits the inter-broker listener's users and those that may be nodes, and warns of the latter.
+    /// Keeps the users that may be nodes, and warns of those that the inter-broker listener rejects. It adds
+    /// none, because that listener's own users may be clients.
     pub(super) fn limit_added_listener(&mut self, settings: &Settings) {
         let Some(Added { name, beside, general_username: Some(username) }) = &self.added else {
             return;
@@ -33,9 +34,6 @@ impl AtStart {
             logins.users.retain(|user, _| {
                 user == username || of_brokers.contains_key(user) || is_super(user)
             });
-        }
-        for (user, password) in &of_brokers {
-            logins.users.entry(user.clone()).or_insert(password.clone());
         }
         let mut extra = logins.users.iter().filter(|&(user, password)| {
             Some(user.as_str()) != own && of_brokers.get(user) != Some(password)
