@@ -438,8 +438,8 @@ fn long_polls_sleep_while_an_isr_change_is_retried() {
     let led = || (1..2 * PARTITIONS).step_by(2);
     // The first broker is the follower and the controller, so the second cannot remove it from an ISR.
     let (first, second) = (brokers.nodes[0], brokers.nodes[1]);
-    brokers.world.reject(first, second);
-    brokers.world.reject(second, first);
+    brokers.world.refuse(first, second);
+    brokers.world.refuse(second, first);
     brokers.world.reset_connections(first, second);
     let consumers = brokers.run(async move |rt, addrs| {
         let mut consumers = Vec::new();

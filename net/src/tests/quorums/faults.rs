@@ -331,7 +331,7 @@ fn a_voter_whose_connections_are_refused_unseats_nobody() {
     let before = controllers.epoch(leader);
     let nodes = &controllers.nodes;
     for to in [leader, other] {
-        controllers.world.reject(nodes[rejected], nodes[to]);
+        controllers.world.refuse(nodes[rejected], nodes[to]);
         controllers.world.reset_connections(nodes[rejected], nodes[to]);
         controllers.world.run_for(Duration::from_secs(10));
         assert_eq!([leader, rejected].map(|node| controllers.epoch(node)), [before; 2]);
