@@ -59,4 +59,6 @@ fi
 /usr/share/zsh/site-functions/_odradek
 /usr/share/man/man1/*
 /usr/share/odradek
-%license /usr/share/doc/odradek
+%dir /usr/share/doc/odradek
+%doc /usr/share/doc/odradek/manual
+%license /usr/share/doc/odradek/*LICENSE*

@@ -25,6 +25,7 @@ stage_prefix() {
     copy LICENSE "$work/THIRD-PARTY-LICENSES" "$share/doc/odradek"
     copy "$rust_docs/COPYRIGHT-library.html" "$share/doc/odradek/RUST-LICENSES.html"
     copy config/{alerts.yml,prometheus.yml,grafana,odradek.toml,pinned.toml,migrate.sh} "$share/odradek"
+    copy cli/manual "$share/doc/odradek"
 }
 
 # stage_system ROOT: the files of the deb and the rpm.

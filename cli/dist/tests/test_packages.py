@@ -30,7 +30,7 @@ class Archive(Case):
         files = ["completions/odradek", "_odradek", "odradek.fish", "odradek.1.gz", "odradek-serve.1.gz"]
         for command, pattern in [("tar -tf", "*.tar.gz"), ("dpkg-deb -c", "*.deb"), ("rpm -qlp", "*.rpm")]:
             listed = run(*command.split(), released(pattern))
-            for file in [*files, "odradek.service", "THIRD-PARTY-LICENSES", "RUST-LICENSES.html"]:
+            for file in [*files, "manual/install.md", "odradek.service", "THIRD-PARTY-LICENSES", "RUST-LICENSES.html"]:
                 self.assertIn(f"/{file}\n", listed, pattern)
 
     def test_the_licences_cover_the_crates_in_the_binary_and_their_c_code(self):
