@@ -12,8 +12,14 @@ env:
 
 jobs:
   build:
-    # A binary that is linked against a newer glibc does not start on Debian 12 or RHEL 9.
-    runs-on: ubuntu-22.04
+    strategy:
+      fail-fast: false
+      matrix:
+        # A binary that is linked against a newer glibc does not start on Debian 12 or RHEL 9.
+        include:
+          - { architecture: amd64, runner: ubuntu-22.04 }
+          - { architecture: arm64, runner: ubuntu-22.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
@@ -31,14 +37,19 @@ jobs:
         with:
           init-shell: none
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/dist-tools
+      - name: Compile without a trained profile
+        if: matrix.architecture == 'arm64'
+        run: |
+          binary=$(cli/dist/compile --untrained)
+          echo "ODRADEK_BIN=$binary" >>"$GITHUB_ENV"
       - run: cli/dist/build dist
       - run: sudo env "PATH=$PATH:$HOME/.odradek-helm/bin" cli/dist/test dist
       - uses: actions/upload-artifact@v4
         with:
-          name: dist
+          name: ${{ matrix.architecture }}
           path: dist
 
-  # A job of its own, so that no dependency's build script runs with the permission to write.
+  # Jobs of their own, so that no dependency's build script runs with the permission to write.
   draft:
     needs: build
     runs-on: ubuntu-24.04
@@ -48,9 +59,32 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: dist
           path: dist
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --generate-notes
+      - run: |
+          cat dist/*/SHA256SUMS >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" dist/*/odradek* SHA256SUMS --draft --verify-tag --generate-notes
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+
+  image:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: dist
+      - name: Push both images under one name
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          for architecture in amd64 arm64; do
+            archive=dist/$architecture/odradek-${GITHUB_REF_NAME#v}-$architecture.oci.tar
+            skopeo copy "oci-archive:$archive" "docker://$image-$architecture"
+          done
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+        env:
+          TOKEN: ${{ github.token }}
