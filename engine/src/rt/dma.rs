@@ -292,7 +292,13 @@ impl DmaPool {
 
     /// Checks that memory can get new pages after a zero-copy send, which it needs before reuse. That fails
     /// if the system locks all memory or uses only huge pages.
-    pub(super) fn check_lending(&self) -> io::Result<()> {
+    pub(super) fn check_lending(&self, page_bytes: usize) -> io::Result<()> {
+        // Some kernels for arm64 have larger pages. A buffer then begins at a page only by chance, so the
+        // test buffer says nothing about the others.
+        if page_bytes > DMA_ALIGN {
+            let reason = format!("the kernel's pages have {page_bytes} bytes, not {DMA_ALIGN}");
+            return Err(io::Error::other(reason));
+        }
         (self.0.make)(CHECKED_BYTES).replace_pages(false)
     }
 
@@ -585,6 +591,11 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_lent_where_buffers_may_share_a_page() {
+        assert!(DmaPool::device(0).check_lending(16 << 10).is_err());
+    }
+
+    #[test]
     fn lent_memory_gets_other_pages_once_no_write_refers_to_it() {
         let pool = DmaPool::device(1 << 20);
         let mut buf = pool.get(8192);
@@ -595,7 +606,7 @@ mod tests {
         pool.trim();
         assert_eq!((pool.idle_bytes(), in_flight.as_bytes()[8191]), (0, 1));
         drop(in_flight);
-        pool.check_lending().unwrap();
+        pool.check_lending(4096).unwrap();
         pool.trim();
         assert_eq!(pool.idle_bytes(), 8192);
         assert!(pool.get(8192).iter().all(|byte| *byte == 0));

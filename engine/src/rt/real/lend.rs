@@ -79,7 +79,7 @@ impl Lender {
     }
 
     fn open(&self) -> io::Result<Pipe> {
-        self.pool.check_lending()?;
+        self.pool.check_lending(rustix::param::page_size())?;
         Pipe::open(self.pool.clone())
     }
 }
