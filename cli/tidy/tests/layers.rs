@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The layer between glommio and the kernel.
     ("engine/ring", &[]),
     ("engine", &["config", "odradek-ring", "wire"]),
+    ("engine/tests/loom", &[]),
     ("engine/coordinator", &["config", "wire"]),
     ("replication", &["config", "engine", "wire"]),
     ("net/http", &["config"]),

@@ -354,9 +354,8 @@ impl<M: Send + 'static> Drop for Sending<'_, M> {
 impl<M: Send + 'static> Drop for MeshPort<M> {
     fn drop(&mut self) {
         let own = self.own();
+        // A waiting sender either sees this, or is woken below: its waker orders the two.
         own.closed.store(true, Ordering::Release);
-        // This fence ensures that a waiting sender either sees `closed`, or is woken below.
-        fence(Ordering::SeqCst);
         // Drop unread messages now, to release the resources that they hold.
         while own.messages.pop().is_some() {}
         own.senders.iter().for_each(AtomicWaker::wake);
