@@ -18,7 +18,7 @@ use engine::batch::header::{BatchError, BatchHeader, Batches};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::EpochEnd;
 use engine::partition::LeaderLog;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, pending, select};
 use replication::backoff::Backoff;
 use replication::quorum::{Event, Known, State};
 use replication::record::{self, Content, ControlRecord, OpenError};
@@ -186,6 +186,7 @@ impl MetadataReplica {
             || !config.roles().controller && !config.is_joinable();
         let deadline = self.core.rt.now() + millis(timeout);
         loop {
+            let turn = self.progress.turn();
             if self.is_caught_up() {
                 return Ok(());
             }
@@ -208,10 +209,14 @@ impl MetadataReplica {
                          ms: {last}"
                     )));
                 }
-                // Polls, at startup only: `progress` covers neither the follower's errors, nor the leader's
-                // high watermark, nor the known controllers.
-                _ => self.core.rt.sleep(POLL_INTERVAL).await,
+                _ => {}
             }
+            let stopped = pin!(self.core.wait_for(|| self.core.gives_up()));
+            let expired = match has_limit {
+                true => Either::Left(self.core.rt.sleep_until(deadline)),
+                false => Either::Right(pending::<()>()),
+            };
+            select(pin!(self.progress.since(turn)), select(stopped, expired)).await;
         }
     }
 }
@@ -246,6 +251,10 @@ async fn run(replica: Rc<MetadataReplica>) {
             continue;
         }
         replica.follower_state.error.replace(outcome.as_ref().err().cloned());
+        if outcome.is_err() {
+            // Also for a repeated error: `catch_up` judges it by the known controllers, which may have changed.
+            replica.progress.note();
+        }
         match outcome {
             Ok(_) => {
                 if !std::mem::take(&mut logged).is_empty() {
@@ -620,7 +629,10 @@ impl Follower {
         self.replica
             .handle_event_locked(Event::FetchResponded { leader, epoch, high_watermark })
             .await?;
-        self.replica.follower_state.committed.set(part.high_watermark);
+        let before = self.replica.follower_state.committed.replace(part.high_watermark);
+        if before != part.high_watermark {
+            self.replica.progress.note();
+        }
         self.replica.follower_state.heard.set(Some((leader, monotonic(&self.replica.core))));
         self.replica.log.record_committed(self.replica.committed_end()).await;
         Ok(())
@@ -684,5 +696,3 @@ const LOGGED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How often startup checks whether the node has caught up.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);

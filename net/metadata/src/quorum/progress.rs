@@ -1,5 +1,5 @@
-//! Wakes waiting tasks when the metadata log changes: it has grown, more of it is committed, or the
-//! leader has changed.
+//! Wakes waiting tasks when the metadata log changes: it has grown, more of it is committed, the leader
+//! or its high watermark has changed, or a fetch has failed.
 
 use std::cell::Cell;
 
