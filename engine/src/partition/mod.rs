@@ -106,7 +106,7 @@ pub struct Partition {
     acks: Waiters,
     /// Readers that wait for data, indexed by [`ReadBound`].
     readers: [Waiters; 3],
-    /// Tasks that wait for more of this replica's records to become durable.
+    /// Tasks that wait for more of this replica's records to become durable, or for its log start offset.
     durable: Waiters,
     cx: Rc<EngineCx>,
     txn_checks: TxnChecks,

@@ -124,6 +124,7 @@ impl Partition {
             readers.wake_all();
         }
         self.durable.wake_all();
+        self.remote.changed.wake_all();
     }
 
     pub(super) fn check_open(&self) -> Result<(), LogError> {

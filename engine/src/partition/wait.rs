@@ -111,6 +111,11 @@ impl Partition {
         self.durable.until(offset.0, moved).await
     }
 
+    /// Waits until the log start offset is at least `offset`. It may never be, so use a timeout.
+    pub async fn log_start_reaches(&self, offset: Offset) {
+        self.durable.until_true(|| self.log.log_start() >= offset.0).await;
+    }
+
     fn ack(&self, through: i64, epoch: LeaderEpoch) -> Option<Result<(), AckError>> {
         if let Err(error) = self.check_open() {
             return Some(Err(error.into()));

@@ -1,6 +1,7 @@
 //! Tests of a tiered partition's files and offsets. The catalog is fed by hand, so they need no store.
 
 mod join;
+mod waits;
 
 use std::path::Path;
 use std::rc::Rc;

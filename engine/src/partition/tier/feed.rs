@@ -10,11 +10,11 @@ use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::{RemoteState, Stage};
-use crate::ids::TopicId;
+use crate::ids::{LeaderEpoch, TopicId};
 use crate::partition::Partition;
 use crate::rt::Rt;
 use crate::tier::catalog::{Catalog, Position};
-use crate::tier::record::{MetadataRecord, SegmentState};
+use crate::tier::record::{MetadataRecord, RemoteSegment, SegmentState};
 
 /// A replica's request for its records of the metadata topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +49,7 @@ impl Partition {
             if !self.remote.is_loaded() {
                 let saved = self.read_catalog().await;
                 self.remote.state.borrow_mut().load(saved);
+                self.remote.changed.wake_all();
             }
             self.remote.state.borrow_mut().subscribe(&self.cx.rt, metadata_topic)
         })
@@ -94,6 +95,23 @@ impl Partition {
             (state.is_current() && state.position.is_some_and(|it| it.next >= offset)).then_some(())
         };
         self.remote.changed.until(0, has_reached).await;
+    }
+
+    /// Waits until the catalog has a finished segment with `offset` whose id is not in `except`. It may never,
+    /// so use a timeout. Returns `None` once the leader epoch is no longer `epoch`.
+    pub async fn await_remote_segment(
+        &self,
+        epoch: LeaderEpoch,
+        offset: i64,
+        except: &[Uuid],
+    ) -> Option<RemoteSegment> {
+        let find = || {
+            self.catalog(|catalog, _, _| {
+                catalog.holding(offset).find(|it| !except.contains(&it.id))
+            })
+        };
+        self.remote.changed.until_true(|| self.leader_epoch() != epoch || find().is_some()).await;
+        find().filter(|_| self.leader_epoch() == epoch)
     }
 
     /// Writes the catalog's file, unless it is up to date. A failure only makes the next start slower.

@@ -32,8 +32,8 @@ use crate::waiters::Waiters;
 #[derive(Default)]
 pub(super) struct Remote {
     state: RefCell<RemoteState>,
-    /// Tasks that wait for the catalog to change.
-    changed: Waiters,
+    /// Tasks that wait for the catalog or the role to change.
+    pub(super) changed: Waiters,
     /// The last fault that was found in the remote data, and when.
     alarm: RefCell<Option<(String, Instant)>>,
     /// How many uploads, deletions and joins keep the partition on this core.

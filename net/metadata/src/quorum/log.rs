@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{
     Acks, AppendOptions, Appended, FollowerSpec, LeaderLog, LeaderSpec, Origin, Partition,
 };
+use futures_util::future::select;
 use futures_util::lock::Mutex;
 use replication::quorum::{DataVersion, ElectionState, QuorumConfig, SnapshotId, VoterEndpoint};
 use wire::primitives::Uuid;
@@ -289,15 +291,12 @@ impl MetaLog {
 
     /// Waits until a follower's log starts at `start`. A background task moves it there.
     async fn started_at(&self, start: Offset) -> Result<(), String> {
-        for _ in 0..START_POLLS {
-            if self.partition.offsets().log_start >= start {
-                let kept = self.partition.housekeep(self.files.rt.wall_ms()).await;
-                return kept.map_err(|error| error.to_string());
-            }
-            // Polls briefly, once for each snapshot: a partition has no wait for its log start offset alone.
-            self.files.rt.sleep(START_POLL_INTERVAL).await;
+        let rt = &self.files.rt;
+        select(pin!(self.partition.log_start_reaches(start)), rt.sleep(START_TIMEOUT)).await;
+        if self.partition.offsets().log_start < start {
+            return Err(format!("the log does not start at {start} yet"));
         }
-        Err(format!("the log does not start at {start} yet"))
+        self.partition.housekeep(rt.wall_ms()).await.map_err(|error| error.to_string())
     }
 }
 
@@ -340,8 +339,7 @@ pub(super) fn topic_config(config: &Config) -> TopicConfig {
 
 /// Name of the listener by which other controllers would reach this one.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
-/// How many times, and at which interval, a follower checks whether its log start offset has moved.
-const START_POLLS: usize = 2_500;
-const START_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a follower waits for its log start offset to move.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// Kafka's limit on a batch of the metadata log.
 const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -4,6 +4,7 @@
 //! moved to tiered storage. The join runs in a task of its own, so the store never delays a fetcher.
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::RemoteStart;
 use engine::partition::Partition;
 use engine::tier::record::RemoteSegment;
+use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;
 use replication::fetcher::RESPONSE_TIMEOUT;
 use wire::error_code::ErrorCode;
@@ -144,18 +146,20 @@ impl Join {
     async fn segment_with(&self, offset: i64) -> Result<RemoteSegment, String> {
         let (rt, mut checked) = (&self.core.rt, Vec::new());
         let give_up = rt.now() + CATALOG_TIMEOUT;
-        while rt.now() < give_up && self.partition.leader_epoch() == self.epoch {
-            let candidates: Vec<_> = self.partition.catalog(|catalog, _, _| {
-                catalog.holding(offset).filter(|it| !checked.contains(&it.id)).collect()
-            });
-            for segment in candidates {
-                if self.leader_has(&segment).await? {
-                    return Ok(segment);
+        loop {
+            let segment = {
+                let listed =
+                    pin!(self.partition.await_remote_segment(self.epoch, offset, &checked));
+                // A listed segment is checked even after the deadline, or a slow leader could fail every attempt.
+                match select(listed, rt.sleep_until(give_up)).await {
+                    Either::Left((Some(segment), _)) => segment,
+                    _ => break,
                 }
-                checked.push(segment.id);
+            };
+            if self.leader_has(&segment).await? {
+                return Ok(segment);
             }
-            // Polls, because a new leader epoch does not wake the catalog's waiters.
-            rt.sleep(CATALOG_POLL).await;
+            checked.push(segment.id);
         }
         Err(format!("the metadata topic lists no segment of the leader's log with offset {offset}"))
     }
@@ -194,5 +198,4 @@ impl Join {
 const EARLIEST_LOCAL: i64 = -4;
 const PENDING_UPLOAD: i64 = -6;
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-const CATALOG_POLL: Duration = Duration::from_millis(25);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
