@@ -85,10 +85,11 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     find_unreadable(job, &ledgers).await?;
     find_unknown(job, &inventory, &ledgers, &log_starts).await?;
     if let Some((count, key)) = &inventory.strangers {
-        report.note(
-            "foreign_objects",
-            format!("{count} objects are not those of segments, such as {key}"),
-        );
+        let text = match count {
+            1 => format!("1 object is not that of a segment: {key}"),
+            _ => format!("{count} objects are not those of segments, such as {key}"),
+        };
+        report.note("foreign_objects", text);
     }
     let (segments, objects) =
         (report.count("segments", 0), report.count("objects", inventory.objects));
@@ -188,7 +189,8 @@ async fn find_missing(
         }
         core.rt.yield_now().await;
     }
-    report.progress(format!("looking for the objects of {} segments", suspects.len()));
+    let count = words::count(suspects.len(), "segment", "segments");
+    report.progress(format!("looking for the objects of {count}"));
     let look = async |(id, segment): Segment| {
         let (names, mut sizes) =
             (ObjectNames::of_id(&tier.config.prefix, &id, &segment), Sizes::default());

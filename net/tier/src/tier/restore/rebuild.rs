@@ -137,10 +137,9 @@ async fn record(
     }
     let (name, count) = (format!("{}-{}", of.topic, of.partition), segments.len());
     job.report.count("segments", count);
-    let text = format!(
-        "{name}: {count} segments with offsets {} to {} had no record",
-        first.start, last.end
-    );
+    let count = words::count(count, "segment", "segments");
+    let text =
+        format!("{name}: {count} with offsets {} to {} had no record", first.start, last.end);
     job.report.note("unrecorded_segments", text);
     Ok(())
 }

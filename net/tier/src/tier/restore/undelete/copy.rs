@@ -10,6 +10,7 @@ use engine::tier::manifest::Manifest;
 use engine::tier::names::ObjectNames;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState, custom_bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use operations::words;
 use replication::controller::restore::Undelete;
 use wire::primitives::Uuid;
 
@@ -42,7 +43,10 @@ pub(super) async fn run(
     super::read_records(job, ledgers).await?;
     match uncopied(undelete, topic, ledgers).len() {
         0 => Ok(()),
-        count => Err(format!("the copies of {count} segments were deleted meanwhile")),
+        count => {
+            let copies = words::count(count, "copied segment was", "copied segments were");
+            Err(format!("{copies} deleted meanwhile"))
+        }
     }
 }
 
