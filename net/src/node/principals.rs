@@ -21,7 +21,7 @@ pub(super) fn warn_of_mistakes(config: &Config, image: &Image) {
         let more = mistakes.len() - WARNINGS_MAX;
         logging::warn!(
             more,
-            "more ACLs name principals whose meaning has changed than are logged here; `odradek acl list` shows all ACLs"
+            "suppressed further warnings about names in ACLs or super.users that may match nothing; `odradek acl list` shows all ACLs"
         );
     }
 }

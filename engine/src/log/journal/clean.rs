@@ -89,7 +89,7 @@ impl Journal {
     pub(in crate::log) fn stop_appends(&self, error: &LogError) {
         if self.shared.stage() == Stage::Ready && self.shared.block() {
             let path = self.path.display();
-            tracing::error!(%path, %error, "the commit journal keeps the records of a failed partition until a restart, appends continue without it");
+            tracing::error!(%path, %error, "a partition failed with records that are synced only in the commit journal; the journal keeps them, and the other partitions sync their own files until this node restarts");
             self.work.raise();
         }
     }

@@ -77,8 +77,8 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
             Ok(response) if response.is_partial => {
                 logging::info!(
                     broker = broker.0,
-                    "the controller waits for a broker's facts before it can {goal}: the broker \
-                     has not reported all its replicas, because a core hangs or it has too many"
+                    "the controller cannot {goal} yet, and will retry: a broker reported only some \
+                     of its replicas, because one of its cores hangs or it has too many replicas"
                 );
                 return None;
             }
@@ -86,7 +86,8 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
             Err(error) => {
                 logging::info!(
                     broker = broker.0,
-                    "the controller waits for a broker's facts before it can {goal}: {error}"
+                    "the controller cannot {goal} yet, and will retry: the request for a broker's \
+                     disk usage and load failed: {error}"
                 );
                 return None;
             }

@@ -150,7 +150,11 @@ impl Driver {
             let bytes =
                 planned.moves.iter().map(|it| it.planned.bytes).fold(0, u64::saturating_add);
             let partitions = planned.moves.len();
-            tracing::info!(partitions, bytes, "the controller begins moves to {goal}");
+            tracing::info!(
+                partitions,
+                bytes,
+                "the controller begins reassigning partitions to {goal}"
+            );
         }
         self.job = Some(Job { goal, left: planned, expires: now + PLAN_LIFE, started: 0 });
     }
@@ -292,7 +296,10 @@ impl Driver {
         it: &Running,
     ) -> Decision<()> {
         if let Some(job) = self.job.take() {
-            tracing::info!("the controller ends its moves to {}: one was cancelled", job.goal);
+            tracing::info!(
+                "the controller stops reassigning partitions to {}: a reassignment was cancelled",
+                job.goal
+            );
         }
         self.retries.iter_mut().for_each(|retry| retry.at = now + PAUSE_AFTER_CANCEL);
         // A broker that joins meanwhile has not been cancelled.
@@ -363,7 +370,10 @@ impl Driver {
         if started > 0 {
             // A new leader has not measured its traffic yet, so no balancing follows at once.
             self.balanced_at = Some(now);
-            tracing::info!(partitions = started, "the controller has made its moves to {goal}");
+            tracing::info!(
+                partitions = started,
+                "the controller has finished reassigning partitions to {goal}"
+            );
         }
         match goal {
             Goal::Share(brokers) => return end_shares(controller, brokers.into_iter()),
