@@ -38,7 +38,7 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
     ("create_acls", "permissions::users_do_what_acls_allow"),
     ("create_delegation_token", "tokens::a_delegation_token_stands_for_its_owner"),
     ("create_partitions", "librdkafka::admin::a_topic_grows_and_does_not_shrink"),
-    ("create_topics", "librdkafka::admin::topics_that_cannot_be_are_refused"),
+    ("create_topics", "librdkafka::admin::topics_that_cannot_be_are_rejected"),
     ("delete_acls", "permissions::users_do_what_acls_allow"),
     ("delete_groups", "kafka_programs::groups::a_group_is_read_described_reset_and_deleted"),
     ("delete_records", "librdkafka::admin::records_are_deleted_up_to_an_offset"),

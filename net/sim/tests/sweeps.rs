@@ -33,7 +33,7 @@ fn the_damages_that_have_shown_faults_pass() {
         // Two copies of a partition, and one does not name its topic.
         "directories/1/*/main-0/partition.metadata/cut-0",
         // A wrong position in the offset index of the metadata log.
-        "transactions/3/*/__cluster_metadata-0/*0.index/flip-7",
+        "*/3/*/__cluster_metadata-0/*0.index/flip-7",
         // The error has to name the file.
         "first-start/1/*/meta.properties/flip-47",
     ] {
