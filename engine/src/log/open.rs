@@ -152,9 +152,7 @@ impl Log {
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let repair = Repair::resumed(files.file(marks::FILE));
         let start_files = start_file::Found::among(&site, &files.entries);
-        let unchecked =
-            start_files.unchecked_offset().filter(|_| spec.config.remote_storage_enable);
-        let start_floor = start_files.offset.or(unchecked).filter(|_| needs_start_file(spec));
+        let start_floor = start_files.offset.filter(|_| needs_start_file(spec));
         let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
         create_lost_segments(&site, spec, &mut files, &repair, files_start).await?;
         let listing = Listing::of(files);

@@ -8,8 +8,7 @@
 //! from returning if the checkpoint is damaged.
 //!
 //! Retention deletes the records below the offset, so a name counts only if its checksum shows that this
-//! partition wrote it. Version 0.1 wrote names without a checksum. Only a tiered log trusts one, because
-//! it may be the only copy there.
+//! partition wrote it. Older builds wrote names without a checksum, which cannot be told from a renamed file.
 
 use std::cell::Cell;
 use std::io;
@@ -43,17 +42,6 @@ impl Found {
         let checked = |found: &String| offset_in(found).filter(|it| name(site, *it) == *found);
         let offset = names.iter().filter_map(checked).min();
         Self { names, offset }
-    }
-
-    /// The offset of the only file, if version 0.1 has named it.
-    pub(super) fn unchecked_offset(&self) -> Option<i64> {
-        let [name] = &self.names[..] else { return None };
-        offset_in(name).filter(|offset| *name == format!("{PREFIX}{offset}{SUFFIX}"))
-    }
-
-    /// Whether a start could take a higher offset than this from the files.
-    fn exceeds(&self, offset: i64) -> bool {
-        self.offset.or_else(|| self.unchecked_offset()) > Some(offset)
     }
 }
 
@@ -141,7 +129,7 @@ impl StartFile {
     /// The caller holds the segments lock.
     pub(super) async fn lower(&self, site: &Site, offset: i64) -> Result<(), LogError> {
         let found = find(site).await?;
-        match found.exceeds(offset) {
+        match found.offset > Some(offset) {
             true => self.set_offset(site, &found, offset).await,
             false => Ok(()),
         }
@@ -168,10 +156,10 @@ impl StartFile {
                 );
             }
         }
-        if found.exceeds(log_start) {
+        if found.offset > Some(log_start) {
             return self.set_offset(site, found, log_start).await;
         }
-        // They cannot raise the offset at the next start, so the log can open in any case.
+        // The next start ignores them too, so the log can open in any case.
         if has_others && let Err(error) = self.set_offset(site, found, log_start).await {
             tracing::warn!(log = &*site.name, %error, "failed to replace the file with the log start offset; check the disk");
         }

@@ -461,28 +461,6 @@ fn records_that_were_deleted_on_a_full_disk_stay_deleted_after_a_crash() {
 }
 
 #[test]
-fn a_start_file_of_version_0_1_keeps_the_offset_that_the_checkpoint_lacks() {
-    let (world, node) = world(1);
-    on(&world, node, async |rt| {
-        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
-        partition.log_dir().checkpoint().await.expect("there is room");
-        for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
-            if entry.name.to_string_lossy().starts_with("log-start-") {
-                rt.remove_file(&partition_dir().join(entry.name)).await.expect("removed");
-            }
-        }
-        rt.write_file(&partition_dir().join("log-start-7.odradek"), &[]).await.expect("written");
-    });
-    crash(&world, node, Crash::Kill);
-    on(&world, node, async |rt| {
-        let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
-        assert_eq!(starts(&partition), (7, 7));
-        let renamed = partition_dir().join("log-start-7-8144c7d0.odradek");
-        assert!(rt.exists(&renamed).await.expect("readable"));
-    });
-}
-
-#[test]
 fn a_log_that_restarts_below_its_old_start_keeps_its_new_records_in_a_crash() {
     let (world, node) = world(1);
     on(&world, node, async |rt| {
