@@ -170,7 +170,13 @@ mod tests {
             let config = load(&text, &[&common[..], &sets[..]].concat()).expect("valid");
             let users = &config.logins("CONTROLLER").expect("it has SASL").users;
             let names = users.keys().cloned().collect::<Vec<_>>().join(" ");
-            let has_warned = config.warnings().any(|it| it.contains("controller.KafkaServer"));
+            let warns_that = |text| {
+                config
+                    .warnings()
+                    .any(|it| it.contains(text) && it.contains("controller.KafkaServer"))
+            };
+            assert_eq!(warns_that("rejects users"), admitted.starts_with("n1"), "{more} {sets:?}");
+            let has_warned = warns_that("admits PLAIN logins");
             assert_eq!((names.as_str(), has_warned), (admitted, warns), "{more} {sets:?}");
             // Older nodes send and expect these.
             assert!(users.values().all(|it| it.reveal() == "x"));

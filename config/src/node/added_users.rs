@@ -31,9 +31,19 @@ impl AtStart {
         let own = plain_user(&self.stores.to_controllers.1);
         // Nodes that are set up like this one are listed where it is.
         if own.is_none_or(is_super) || own == plain_user(&self.stores.to_brokers.1) {
-            logins.users.retain(|user, _| {
-                user == username || of_brokers.contains_key(user) || is_super(user)
-            });
+            let may_be_node =
+                |user: &String| user == username || of_brokers.contains_key(user) || is_super(user);
+            let mut removed = logins.users.keys().filter(|user| !may_be_node(user));
+            if let Some(user) = removed.next() {
+                self.notes.warnings.insert(format!(
+                    "the listener {name} rejects users of the JAAS section KafkaServer, such as \
+                     {user:?} ({} in all); if a node logs in as one, the quorum can fail at its next \
+                     election. On every node, add a section {}.KafkaServer with only the nodes' users",
+                    1 + removed.count(),
+                    name.to_ascii_lowercase()
+                ));
+            }
+            logins.users.retain(|user, _| may_be_node(user));
         }
         let mut extra = logins.users.iter().filter(|&(user, password)| {
             Some(user.as_str()) != own && of_brokers.get(user) != Some(password)
