@@ -73,17 +73,18 @@ impl<'a> Broker<'a> {
 
     /// The value of a counter `span` after it has begun to rise. It must go on to reach `all`.
     fn progress(&self, name: &str, span: Duration, all: u64) -> u64 {
-        let reaches = |least: u64, step: Duration| {
+        let reaches = |least: u64, step: Duration, steps: u32| {
             let is_there = |_| {
                 self.world.run_for(step);
                 self.metric(name) >= least
             };
-            assert!((0..400).any(is_there), "{name} stays below {least}");
+            assert!((0..steps).any(is_there), "{name} stays below {least}");
         };
-        reaches(1, span / 10);
+        // The span begins up to one step late.
+        reaches(1, MS * 10, 800);
         self.world.run_for(span);
         let early = self.metric(name);
-        reaches(all, span);
+        reaches(all, span, 400);
         early
     }
 }

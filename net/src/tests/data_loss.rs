@@ -62,6 +62,10 @@ impl Cluster {
         cluster.client(1, async move |mut client| {
             // Give each broker a partition first, so that `t` goes to its second log directory if it has one.
             assert_eq!(client.create("u", 3, &[]).await, ErrorCode::NONE);
+        });
+        // A broker that learns of both topics at once may place `t` first.
+        cluster.world.run_for(SECOND);
+        cluster.client(1, async move |mut client| {
             create(&mut client, &[1, 2, 3], &[("min.insync.replicas", min_isr)]).await;
         });
         cluster.world.run_for(SECOND);
