@@ -18,6 +18,10 @@ use crate::support::eventually;
 use crate::support::needs::{Need, is_left_to_slow_run};
 
 fn on_each_store(test: fn(&Bucket)) {
+    on_each(Bucket::of, test);
+}
+
+fn on_each(start: fn(Kind) -> Bucket, test: fn(&Bucket)) {
     // The proxy needs Node.js for S3 too.
     if is_left_to_slow_run() || Need::Npm.is_missing() {
         return;
@@ -25,7 +29,7 @@ fn on_each_store(test: fn(&Bucket)) {
     for kind in [Kind::S3, Kind::Gcs, Kind::Azure] {
         if Kind::chosen().is_none_or(|it| it == kind) && kind.is_available() {
             println!("on {kind:?}");
-            test(&Bucket::of(kind));
+            test(&start(kind));
         }
     }
 }
@@ -190,8 +194,7 @@ fn a_denial_is_named_without_a_secret_and_costs_no_record() {
 
 #[test]
 fn uploads_wait_for_a_missing_bucket() {
-    on_each_store(|bucket| {
-        bucket.remove();
+    on_each(Bucket::missing, |bucket| {
         let broker = node(&bucket.settings(), &[BACKUPS]);
         write_history(&broker);
         let code = if bucket.kind == Kind::Azure { "ContainerNotFound" } else { "NoSuchBucket" };

@@ -79,6 +79,13 @@ impl Bucket {
     }
 
     pub(crate) fn of(kind: Kind) -> Self {
+        let bucket = Self::missing(kind);
+        bucket.create();
+        bucket
+    }
+
+    /// Only the server. A bucket that is deleted while MinIO starts may come back, so this creates none.
+    pub(crate) fn missing(kind: Kind) -> Self {
         let (folder, port) = (tempfile::tempdir().expect("a directory"), free_port());
         let mut command = match kind {
             Kind::S3 => server::minio(port),
@@ -89,7 +96,6 @@ impl Bucket {
         let bucket = Self { kind, server: Running::start(command), port, folder };
         // That takes less CPU than starting curl again and again.
         eventually("the server listens", LIMIT, || TcpStream::connect(bucket.address()).ok());
-        bucket.create();
         bucket
     }
 
@@ -98,11 +104,6 @@ impl Bucket {
             let (status, _) = self.request("PUT", self.itself(), Some(b""));
             matches!(status, 200 | 201 | 409).then_some(())
         });
-    }
-
-    /// Deletes the bucket, which must be empty. The server goes on.
-    pub(crate) fn remove(&self) {
-        self.expect("DELETE", self.itself(), None);
     }
 
     /// `host:port`.
