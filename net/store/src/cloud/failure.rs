@@ -12,7 +12,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) kind: StoreErrorKind,
-    /// That of an error response of Google or Azure.
+    /// The HTTP status of an error response from Google or Azure.
     pub(super) status: Option<u16>,
     message: String,
 }
