@@ -256,6 +256,8 @@ async fn beside(
             }
         }
         15 => {
+            // A move may hold the append lock, and a new leadership waits for that.
+            partition.settled().await;
             let offsets = partition.offsets();
             let span = (offsets.high_watermark.0 - offsets.log_start.0) as u64;
             let before = offsets.log_start.0 + random.below(span / 2 + 1) as i64;
