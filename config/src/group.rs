@@ -324,11 +324,11 @@ mod tests {
             ("metrics", "*", "OK"),
             ("metrics", "", "OK"),
         ] {
-            let told = match validate_subscription(&map(&[(key, value)])) {
+            let message = match validate_subscription(&map(&[(key, value)])) {
                 Ok(()) => "OK".to_owned(),
                 Err(error) => error.to_string(),
             };
-            assert_eq!(told, said, "{key}={value}");
+            assert_eq!(message, said, "{key}={value}");
         }
     }
 }

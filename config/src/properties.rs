@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn encodings_are_told_apart() {
+    fn encodings_are_distinguished() {
         for bytes in [&b"\xef\xbb\xbfname=f\xc3\xbcr"[..], b"name=f\xc3\xbcr", b"name=f\xfcr"] {
             assert_eq!(one(bytes), ("name".to_owned(), "f\u{fc}r".to_owned()));
         }

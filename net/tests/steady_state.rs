@@ -167,7 +167,7 @@ fn check_produced(received: &[u8]) {
     ResponseHeader::decode(&mut cur, ApiKey::Produce, 9).unwrap();
     let response = ProduceResponse::decode(&mut cur, 9).unwrap();
     for topic in &response.responses {
-        assert!(topic.partition_responses.iter().all(|told| told.error_code == 0));
+        assert!(topic.partition_responses.iter().all(|partition| partition.error_code == 0));
     }
 }
 

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn every_lie_is_told_from_the_others() {
+    fn every_lie_is_distinguished_from_the_others() {
         let tally = |checked, lost, duplicated, reordered| Tally {
             checked,
             lost,

@@ -66,8 +66,8 @@ pub fn add(cluster: &mut Cluster, acls: &[Acl]) -> Result<()> {
     });
     let request = CreateAclsRequest { creations: creations.collect() };
     let response: CreateAclsResponse<'_> = cluster.any().call(&request)?;
-    for told in &response.results {
-        check_code(told.error_code, told.error_message)?;
+    for result in &response.results {
+        check_code(result.error_code, result.error_message)?;
     }
     Ok(())
 }
@@ -86,9 +86,9 @@ pub fn remove(cluster: &mut Cluster, acls: &[Acl]) -> Result<usize> {
     let request = DeleteAclsRequest { filters: filters.collect() };
     let response: DeleteAclsResponse<'_> = cluster.any().call(&request)?;
     let mut removed = 0;
-    for told in &response.filter_results {
-        check_code(told.error_code, told.error_message)?;
-        removed += told.matching_acls.iter().count();
+    for result in &response.filter_results {
+        check_code(result.error_code, result.error_message)?;
+        removed += result.matching_acls.iter().count();
     }
     Ok(removed)
 }

@@ -14,7 +14,7 @@ impl Interrupt {
     /// Also ignores SIGPIPE, so that a closed pipe is a write error and allows a clean shutdown.
     pub fn watch() -> Self {
         let requested = Self(Arc::default());
-        let told = requested.clone();
+        let shared = requested.clone();
         // SAFETY: a zeroed `sigset_t` is valid, and only `sigemptyset` and `sigaddset` modify it.
         let signals = unsafe {
             let mut signals: libc::sigset_t = std::mem::zeroed();
@@ -32,7 +32,7 @@ impl Interrupt {
                 if unsafe { libc::sigwait(&signals, &mut signal) } != 0 {
                     return;
                 }
-                if told.0.set(signal).is_err() {
+                if shared.0.set(signal).is_err() {
                     process::exit(128 + signal);
                 }
             }

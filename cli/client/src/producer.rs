@@ -255,7 +255,7 @@ impl Producer {
         let begun = Instant::now();
         let deadline = begun + options.delivery_timeout;
         // A caller with a brief cluster gets the error soon, and may have no terminal.
-        let (mut attempts, mut told) = (0, self.cluster.is_brief());
+        let (mut attempts, mut reported) = (0, self.cluster.is_brief());
         while let Err(failure) = self.send_once(partition, bytes)? {
             attempts += 1;
             if Instant::now() > deadline || options.retries.is_some_and(|most| attempts > most) {
@@ -264,10 +264,10 @@ impl Producer {
                     format!("not delivered in {attempts} attempts, {limit} s allowed")
                 });
             }
-            if !told && begun.elapsed() >= TOLD_AFTER {
+            if !reported && begun.elapsed() >= REPORT_AFTER {
                 let limit = options.delivery_timeout.as_secs_f64();
                 eprintln!("odradek: not delivered yet, trying for {limit} s: {failure:#}");
-                told = true;
+                reported = true;
             }
             thread::sleep(options.retry_pause);
             self.look_again(&failure);
@@ -420,7 +420,7 @@ fn murmur2(data: &[u8]) -> u32 {
 /// The default of `delivery.timeout.ms`.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Failures are reported only after this time. Most clear sooner, such as those of a new topic.
-const TOLD_AFTER: Duration = Duration::from_secs(1);
+const REPORT_AFTER: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a producer with a brief cluster tries to get its id.
 const BRIEF_IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -73,9 +73,9 @@ pub fn alter(
     let entry = alter_client_quotas::EntryData { entity: parts.collect(), ops: ops.collect() };
     let request = AlterClientQuotasRequest { entries: vec![entry].into(), validate_only: false };
     let response: AlterClientQuotasResponse<'_> = cluster.any().call(&request)?;
-    let told =
+    let result =
         response.entries.first().context("the broker's response has no entry for the quota")?;
-    Ok(check_code(told.error_code, told.error_message)?)
+    Ok(check_code(result.error_code, result.error_message)?)
 }
 
 /// A quota entity in the command line's syntax.

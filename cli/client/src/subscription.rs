@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told() {
+    fn damage_is_reported() {
         assert!(decode_assignment(b"").expect("nothing").is_empty());
         for bytes in [&b"\0"[..], b"\0\0\x7f\xff\xff\xff", b"\0\0\0\0\0\x01\xff\xff"] {
             assert!(decode_assignment(bytes).is_err() && decode_subscription(bytes).is_err());

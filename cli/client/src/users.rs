@@ -89,8 +89,8 @@ pub fn alter(
         upsertions: upsertions.collect(),
     };
     let response: AlterUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
-    for told in &response.results {
-        check_code(told.error_code, told.error_message)?;
+    for result in &response.results {
+        check_code(result.error_code, result.error_message)?;
     }
     Ok(())
 }

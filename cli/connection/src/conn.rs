@@ -159,9 +159,9 @@ impl Conn {
 
     fn log_in(&mut self, login: &ClientLogin) -> Result<()> {
         let mechanism = login.mechanism.name();
-        let told: SaslHandshakeResponse<'_> = self.call(&SaslHandshakeRequest { mechanism })?;
-        if told.error_code != ErrorCode::NONE.0 {
-            let offered = told.mechanisms.iter().collect::<Vec<_>>().join(", ");
+        let response: SaslHandshakeResponse<'_> = self.call(&SaslHandshakeRequest { mechanism })?;
+        if response.error_code != ErrorCode::NONE.0 {
+            let offered = response.mechanisms.iter().collect::<Vec<_>>().join(", ");
             bail!("the broker does not offer {mechanism}, but {offered}");
         }
         let (mut exchange, message) = Exchange::begin(login, &self.host)?;
@@ -169,10 +169,11 @@ impl Conn {
         while let Some(message) = next {
             let request = SaslAuthenticateRequest { auth_bytes: &message };
             let sent_at = Instant::now();
-            let told: SaslAuthenticateResponse<'_> = self.call(&request)?;
-            check_code(told.error_code, told.error_message)?;
-            next = exchange.respond(told.auth_bytes)?;
-            if let (None, Ok(lifetime_ms @ 1..)) = (&next, u64::try_from(told.session_lifetime_ms))
+            let response: SaslAuthenticateResponse<'_> = self.call(&request)?;
+            check_code(response.error_code, response.error_message)?;
+            next = exchange.respond(response.auth_bytes)?;
+            if let (None, Ok(lifetime_ms @ 1..)) =
+                (&next, u64::try_from(response.session_lifetime_ms))
             {
                 // Kafka's clients also re-authenticate at 85 to 95 percent of the session lifetime.
                 let due = sent_at.checked_add(Duration::from_millis(lifetime_ms).mul_f64(0.85));

@@ -277,16 +277,16 @@ mod tests {
     #[test]
     fn formatters_tell_of_their_own_types() {
         let key = b"\0\x01\0\x01g\0\x01t\0\0\0\x02";
-        let told = |kinds: &[i16]| of_types(kinds, Some(key), None).expect("Kafka's");
+        let formatted = |kinds: &[i16]| of_types(kinds, Some(key), None).expect("Kafka's");
         let said =
             r#"{"key":{"type":1,"data":{"group":"g","topic":"t","partition":2}},"value":null}"#;
-        assert_eq!(told(&[0, 1]).as_deref(), Some(said));
-        assert_eq!(told(&[2]), None);
+        assert_eq!(formatted(&[0, 1]).as_deref(), Some(said));
+        assert_eq!(formatted(&[2]), None);
         assert_eq!(of_types(&[2], None, None).expect("no key"), None);
     }
 
     #[test]
-    fn what_is_not_known_is_told() {
+    fn what_is_not_known_is_reported() {
         let (key, value) = of_groups(7, Some(b"\0\x63"), Some(b"x"));
         assert_eq!(key.as_deref(), Some("Unknown record type 99 at offset 7, skipping."));
         assert_eq!(value, None);

@@ -90,7 +90,7 @@ impl Parts {
         for (holder, limits) in quotas::describe(cluster, &parts)? {
             let limits = limits.iter().map(|(key, limit)| format!("{key}={}", java(*limit)));
             let limits = limits.collect::<Vec<_>>().join(", ");
-            println!("Quota configs for {} are {limits}", told(&holder));
+            println!("Quota configs for {} are {limits}", describe_holder(&holder));
         }
         let names = match self.of("users") {
             Some(Who::One(name)) if self.0.len() == 1 => vec![name.as_str()],
@@ -202,7 +202,7 @@ fn log_ins(cluster: &mut Cluster, user: &str, changes: &Changes) -> Result<(), F
     Ok(())
 }
 
-fn told(holder: &Holder) -> String {
+fn describe_holder(holder: &Holder) -> String {
     let parts = TYPES.iter().filter_map(|(_, kind, word)| {
         Some(match holder.get(*kind)? {
             Some(name) => format!("{word} '{name}'"),

@@ -376,7 +376,7 @@ mod tests {
 
     /// The values that Kafka 4.3.1's script accepts and rejects.
     #[test]
-    fn a_group_without_offsets_begins_where_it_is_told_to() {
+    fn a_group_without_offsets_begins_at_the_requested_position() {
         let of = |value: &str, more: &[&str]| {
             let plan = planned(&format!("auto.offset.reset={value}"), more);
             plan.map(|plan| plan.read.reset)

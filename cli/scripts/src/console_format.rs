@@ -126,9 +126,9 @@ impl RecordFormat {
             What::Parts => {}
             What::Nothing => return Ok(()),
             What::Types(kinds) => {
-                let told = of_types(kinds, record.key, record.value);
-                let told = told.map_err(|error| unreadable(format!("{error:#}")))?;
-                return out.write_all(told.unwrap_or_default().as_bytes());
+                let formatted = of_types(kinds, record.key, record.value);
+                let formatted = formatted.map_err(|error| unreadable(format!("{error:#}")))?;
+                return out.write_all(formatted.unwrap_or_default().as_bytes());
             }
         }
         let mut parts: Vec<Vec<u8>> = Vec::new();

@@ -116,7 +116,7 @@ struct Failed(String);
 
 impl Failed {
     /// A failure whose message was already printed.
-    fn told() -> Self {
+    fn already_printed() -> Self {
         Self(String::new())
     }
 }

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_that_are_not_there_are_told() {
+    fn brokers_that_are_not_there_are_reported() {
         assert_eq!(brokers("", &[1, 2]).expect("all"), [1, 2]);
         assert_eq!(brokers("2", &[1, 2]).expect("one"), [2]);
         let rejected = brokers("1,9", &[1]).expect_err("no 9").0;

@@ -119,7 +119,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) => {
             println!("Error while executing topic command : {}", message(&error));
-            Err(Failed::told())
+            Err(Failed::already_printed())
         }
     }
 }

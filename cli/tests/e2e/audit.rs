@@ -43,8 +43,8 @@ fn the_log_says_who_does_what_and_does_not_overflow() {
     });
     let denied = lines(&["principal=User:alice", "peer=127.0.0.1:", "denied: Create on"]);
     let failed = lines(&["could not log in as \"eve\" by PLAIN", "peer=127.0.0.1:"]);
-    for (what, told) in [("denials", denied), ("failed logins", failed)] {
-        assert!((10..OFTEN).contains(&told), "{told} {what} of {OFTEN} are in the log");
+    for (what, logged) in [("denials", denied), ("failed logins", failed)] {
+        assert!((10..OFTEN).contains(&logged), "{logged} {what} of {OFTEN} are in the log");
     }
     assert!(!broker.log().contains("guess"), "no password is logged");
     assert_eq!(lines(&["may do everything"]), 0);

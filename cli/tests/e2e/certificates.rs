@@ -89,8 +89,8 @@ fn a_broker_does_not_start_with_a_certificate_that_no_client_takes() {
         let mut command = broker::serve(&broker::data_of(&home), "127.0.0.1:0");
         command.args(["--set", "listener.security.protocol.map=PLAINTEXT:SSL"]);
         command.args(["--set", &format!("ssl.keystore.location={file}")]);
-        let told = process::run(command, b"", LIMIT).expect_failure();
-        assert!(told.contains(why), "{told}");
+        let output = process::run(command, b"", LIMIT).expect_failure();
+        assert!(output.contains(why), "{output}");
     }
 }
 
@@ -132,12 +132,12 @@ fn kafka_configs_gives_a_listener_another_key_store() {
     };
     let setting = |path: &str| format!("listener.name.ssl.ssl.keystore.location={path}");
     assert!(!is_trusted());
-    let told = configs(&["--alter", "--add-config", &setting(&write(home.path(), 2020, true))]);
-    assert!(told.contains("has expired"), "{told}");
+    let output = configs(&["--alter", "--add-config", &setting(&write(home.path(), 2020, true))]);
+    assert!(output.contains("has expired"), "{output}");
     let good = setting(&store("server.pem"));
     configs(&["--alter", "--add-config", &good]);
-    let told = configs(&["--describe"]);
-    assert!(told.contains(&good), "{told}");
+    let output = configs(&["--describe"]);
+    assert!(output.contains(&good), "{output}");
     eventually("the new certificate is there", LIMIT, || is_trusted().then_some(()));
     broker.kill();
     broker.restart();

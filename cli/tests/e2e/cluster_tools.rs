@@ -26,8 +26,8 @@ fn kafkas_tools_show_which_replicas_are_missing() {
     let shows = |expected: [usize; 3]| {
         let filters = ["under-replicated", "at-min-isr", "under-min-isr"];
         eventually(&format!("{filters:?} are {expected:?}"), LIMIT, || {
-            let told = filters.map(|it| tool("TopicCommand", &[&format!("--{it}-partitions")]));
-            (told.map(|it| it.matches("Topic: seen").count()) == expected).then_some(())
+            let outputs = filters.map(|it| tool("TopicCommand", &[&format!("--{it}-partitions")]));
+            (outputs.map(|it| it.matches("Topic: seen").count()) == expected).then_some(())
         });
     };
     shows([0, 0, 0]);
@@ -53,11 +53,11 @@ fn kafkas_tool_compares_the_replicas() {
     let _running = Running::start(tool);
     // Kafka's verification tool starts at offset 0, and advances only over batches that all replicas
     // returned.
-    let told = eventually("the tool has compared all records", LIMIT, || {
-        let told = fs::read_to_string(&report).expect("it was created");
-        told.contains("max lag is 0 for partition").then_some(told)
+    let output = eventually("the tool has compared all records", LIMIT, || {
+        let output = fs::read_to_string(&report).expect("it was created");
+        output.contains("max lag is 0 for partition").then_some(output)
     });
-    assert!(told.contains("at offset 100 among 3 partitions"), "{told}");
+    assert!(output.contains("at offset 100 among 3 partitions"), "{output}");
 }
 
 /// Apart from the numbers of nodes and replicas, Apache Kafka 4.3.1 gives the same lines.
@@ -68,7 +68,7 @@ fn a_web_ui_gets_what_it_requests() {
     cluster.create_topic("seen", 3, &[]);
     let idempotent = [("enable.idempotence", "true")];
     client::produce(&cluster.addresses(), &idempotent, "seen", &[Record::of("one").to(0)]);
-    let told = java.run_source("Overview.java", home().path(), &[&cluster.addresses(), "seen"]);
+    let output = java.run_source("Overview.java", home().path(), &[&cluster.addresses(), "seen"]);
     let expected = "brokers: [1, 2, 3]
 controller is a broker: true
 operations: [CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE]
@@ -88,5 +88,5 @@ internal: [__consumer_offsets, seen]
 quotas: 0
 ACLs: SecurityDisabledException
 ";
-    assert_eq!(told, expected);
+    assert_eq!(output, expected);
 }

@@ -133,7 +133,7 @@ fn consume_reads_what_other_clients_write() {
 }
 
 #[test]
-fn mistakes_are_told_with_what_to_do() {
+fn mistakes_are_reported_with_what_to_do() {
     let broker = Broker::start();
     let topic = unique("cli-nowhere");
     let said = at(&broker, &["consume", &topic, "--from-beginning", "-e"], "").expect_failure();
@@ -217,9 +217,9 @@ fn configs_are_altered_and_described() {
     assert!(row(&describe(&[]), "segment.ms").is_none());
     assert!(row(&describe(&["--all"]), "segment.ms").is_some());
     alter(&["--append", "cleanup.policy=delete"]).expect_success();
-    let told = describe(&["cleanup.policy", "--synonyms", "--documentation"]).join("\n");
+    let output = describe(&["cleanup.policy", "--synonyms", "--documentation"]).join("\n");
     for part in ["compact,delete", "DYNAMIC_TOPIC_CONFIG: ", "DEFAULT_CONFIG: log.cleanup.policy"] {
-        assert!(told.contains(part), "{part} is not in\n{told}");
+        assert!(output.contains(part), "{part} is not in\n{output}");
     }
     alter(&["--delete", "retention.ms", "--subtract", "cleanup.policy=compact"]).expect_success();
     assert!(row(&describe(&[]), "retention.ms").is_none());

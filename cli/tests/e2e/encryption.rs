@@ -93,8 +93,8 @@ fn a_certificate_is_who_the_client_is() {
     plain.args(["-b", broker.address(), "-L", "-m", "2"]);
     run(plain, "").expect_failure();
     let log = broker.log();
-    for told in ["sent a request without TLS; set security.protocol to SSL", "no certificates"] {
-        assert!(log.contains(told), "{told}: {log}");
+    for message in ["sent a request without TLS; set security.protocol to SSL", "no certificates"] {
+        assert!(log.contains(message), "{message}: {log}");
     }
 }
 
@@ -158,6 +158,6 @@ fn kafkas_programs_speak_tls() {
     let server = format!("localhost:{port}");
     let topic = unique("tls");
     let create = ["--bootstrap-server", &server, "--command-config", &file, "--create", "--topic"];
-    let told = java.run(TOPICS, &[&create[..], &[&topic]].concat());
-    assert!(told.contains("Created topic"), "{told}");
+    let output = java.run(TOPICS, &[&create[..], &[&topic]].concat());
+    assert!(output.contains("Created topic"), "{output}");
 }

@@ -118,9 +118,9 @@ fn our_broker_serves_under_the_newest_kafkas_controller() {
     let controller = format!("controller.quorum.bootstrap.servers={}", kafka.controller());
     let broker = Broker::own(&["node.id=3", "process.roles=broker", &controller]);
     let unregister = ["unregister-controller", "--id", "7", "--bootstrap-server", broker.address()];
-    let told = java.finish("org.apache.kafka.tools.ClusterTool", &unregister, b"");
-    let told = told.expect_failure();
-    assert!(told.contains("Controller ID 7 is not currently registered"), "{told}");
+    let output = java.finish("org.apache.kafka.tools.ClusterTool", &unregister, b"");
+    let output = output.expect_failure();
+    assert!(output.contains("Controller ID 7 is not currently registered"), "{output}");
 }
 
 #[test]

@@ -240,8 +240,8 @@ pub(crate) fn assert_offsets(address: &str) {
         let mut requested = TopicPartitionList::new();
         requested.add_partition("old", 0);
         let member = consumer(address, &[("group.id", group)]);
-        let told = member.committed_offsets(requested, client::timeout()).expect("a response");
-        assert_eq!(told.elements()[0].offset(), expected, "{group}");
+        let response = member.committed_offsets(requested, client::timeout()).expect("a response");
+        assert_eq!(response.elements()[0].offset(), expected, "{group}");
     }
 }
 

@@ -91,8 +91,10 @@ fn a_password_opens_and_nothing_else_does() {
     let mut stranger = Command::new("kcat");
     stranger.args(["-b", broker.address(), "-L", "-m", "2"]);
     run(stranger, "").expect_failure();
-    for told in ["as \"eve\" by PLAIN", "sent a Metadata before it logged in"] {
-        eventually(told, Duration::from_secs(10), || broker.log().contains(told).then_some(()));
+    for message in ["as \"eve\" by PLAIN", "sent a Metadata before it logged in"] {
+        eventually(message, Duration::from_secs(10), || {
+            broker.log().contains(message).then_some(())
+        });
     }
     let log = broker.log();
     assert!(!log.contains("boss") && !log.contains("guess"), "no password is logged");
@@ -113,10 +115,10 @@ fn users_of_kafka_configs_log_in_by_scram() {
     };
     let set = "SCRAM-SHA-256=[password=it's],SCRAM-SHA-512=[iterations=8192,password=it's]";
     configs(&broker, &["--entity-name", "carol", "--alter", "--add-config", set]);
-    let told = configs(&broker, &["--describe"]);
+    let output = configs(&broker, &["--describe"]);
     assert!(
-        told.contains("'carol' are SCRAM-SHA-256=iterations=4096, SCRAM-SHA-512=iter"),
-        "{told}"
+        output.contains("'carol' are SCRAM-SHA-256=iterations=4096, SCRAM-SHA-512=iter"),
+        "{output}"
     );
     broker.kill();
     broker.restart();
@@ -140,8 +142,8 @@ fn a_client_that_logs_in_again_stays_connected() {
     let topic = unique("renewed");
     let load = ["--topic", &topic, "--num-records", "60", "--throughput", "10"];
     let load = [&load[..], &["--record-size", "10"]].concat();
-    let told = as_admin(java, &broker, PRODUCER, "--command-config", &load);
-    assert!(told.contains("60 records sent"), "{told}");
+    let output = as_admin(java, &broker, PRODUCER, "--command-config", &load);
+    assert!(output.contains("60 records sent"), "{output}");
     assert!(!broker.log().contains("log in again"), "{}", broker.log());
 }
 

@@ -87,9 +87,9 @@ fn a_lost_log_directory_takes_nothing_else_with_it() {
     assert!(ends.iter().any(Result::is_err), "{ends:?}");
     let taken = ends.iter().filter(|end| end.is_ok()).count();
     eventually("the directory is given up", LIMIT, || {
-        let told = describe(&broker);
-        assert_eq!(told[0], (roots[0].display().to_string(), NONE));
-        (told[1] == (roots[1].display().to_string(), KAFKA_STORAGE_ERROR)).then_some(())
+        let described = describe(&broker);
+        assert_eq!(described[0], (roots[0].display().to_string(), NONE));
+        (described[1] == (roots[1].display().to_string(), KAFKA_STORAGE_ERROR)).then_some(())
     });
     for &partition in &lost {
         assert_eq!(list_offset(&broker, partition), KAFKA_STORAGE_ERROR, "of {partition}");

@@ -28,8 +28,8 @@ fn copy(from: &Path, to: &Path) {
 fn two_brokers_never_serve_under_one_id() {
     let (first, controller) = Broker::with_controller(&[]);
     let mut second = join(&first, &controller, 2);
-    let told = rejection(&home(), &controller, &["initial.broker.registration.timeout.ms=5000"]);
-    assert!(told.contains("give this broker a node.id of its own"), "{told}");
+    let error = rejection(&home(), &controller, &["initial.broker.registration.timeout.ms=5000"]);
+    assert!(error.contains("give this broker a node.id of its own"), "{error}");
     assert!(second.is_running());
 
     let cloned = home();
@@ -98,9 +98,9 @@ fn a_broker_that_the_authorizer_locks_out_names_the_remedy() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let (first, controller) = Broker::with_controller(&[authorizer]);
     let id = format!("cluster.id={}", first.cluster_id());
-    let told =
+    let error =
         rejection(&home(), &controller, &[&id, "initial.broker.registration.timeout.ms=2000"]);
-    assert!(told.contains("super.users"), "{told}");
+    assert!(error.contains("super.users"), "{error}");
     let log = first.log();
     assert!(log.contains("super.users") && log.contains("ANONYMOUS"), "{log}");
 }

@@ -66,12 +66,12 @@ fn a_mixed_quorum_fails_over_at_each_metadata_version_from_3_9_on() {
         longest_silence(&mut load, 3_000);
         ours[round % 2].restart();
         in_sync(&all, "kept", 3);
-        let told = features(&["describe"]);
+        let output = features(&["describe"]);
         let is_at = |feature: &str, level: &str| {
             let level = format!("FinalizedVersionLevel: {level}");
-            told.lines().any(|line| line.contains(feature) && line.contains(&level))
+            output.lines().any(|line| line.contains(feature) && line.contains(&level))
         };
-        assert!(is_at("metadata.version", name) && is_at("eligible.leader", "0"), "{told}");
+        assert!(is_at("metadata.version", name) && is_at("eligible.leader", "0"), "{output}");
     }
     load.finish();
     verify(&all, "kept", &load);
@@ -118,8 +118,8 @@ fn kafkas_users_acls_and_quotas_apply_from_the_first_request() {
     let began = Instant::now();
     write("hers", &format!("{}\n", "x".repeat(25_000)).repeat(5)).expect_success();
     assert!(began.elapsed() >= Duration::from_millis(1900), "four records wait half a second each");
-    let told = write("his", "x\n").expect_failure();
-    assert!(told.contains("Topic authorization failed"), "{told}");
+    let output = write("his", "x\n").expect_failure();
+    assert!(output.contains("Topic authorization failed"), "{output}");
 }
 
 /// Commit `a0df79b` wrote the archive's directory and was then killed. Topic `old` has the records `1` to `100`

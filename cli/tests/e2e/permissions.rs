@@ -42,8 +42,8 @@ fn users_do_what_acls_allow() {
         (finished.status.success() && finished.out == "secret\n").then_some(())
     });
     kcat(&broker, alice, &["-P", "-t", &topic], "no\n").expect_failure();
-    let told = acls(&["--list"]);
-    assert!(told.contains("principal=User:alice, host=*, operation=READ"), "{told}");
+    let output = acls(&["--list"]);
+    assert!(output.contains("principal=User:alice, host=*, operation=READ"), "{output}");
 
     acls(&[&["--remove", "--force"], &of_alice[..]].concat());
     eventually("alice may not read any more", Duration::from_secs(10), || {

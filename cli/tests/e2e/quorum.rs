@@ -173,8 +173,8 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id="));
     let directory = directory.expect("a formatted directory");
     eventually("it votes with its new disk", LIMIT, || {
-        let told = tool(&["describe", "--replication"]);
-        told.lines().any(|row| row.contains(directory) && row.contains("Follower")).then_some(())
+        let output = tool(&["describe", "--replication"]);
+        output.lines().any(|row| row.contains(directory) && row.contains("Follower")).then_some(())
     });
     all_vote(second.address());
 

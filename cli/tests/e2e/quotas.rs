@@ -21,14 +21,14 @@ fn users_are_slowed_down_as_kafka_configs_says() {
         ["--bootstrap-server", &address, "--entity-type", "users", "--entity-name", "alice"];
     let set = ["--alter", "--add-config", "producer_byte_rate=50000,request_percentage=200"];
     as_admin(java, &broker, CONFIGS, "--command-config", &[&alice[..], &set].concat());
-    let told = as_admin(
+    let output = as_admin(
         java,
         &broker,
         CONFIGS,
         "--command-config",
         &[&alice[..], &["--describe"]].concat(),
     );
-    assert!(told.contains("producer_byte_rate=50000.0"), "{told}");
+    assert!(output.contains("producer_byte_rate=50000.0"), "{output}");
     // Quotas survive a restart, because they are in the metadata log.
     broker.kill();
     broker.restart();

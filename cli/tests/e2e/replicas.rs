@@ -124,8 +124,8 @@ fn kafkas_tool_moves_a_partition_within_a_rate() {
     };
     let throttled = |broker| {
         let entity = ["--describe", "--entity-type", "brokers", "--entity-name", broker];
-        let told = java.run("kafka.admin.ConfigCommand", &[&server[..], &entity].concat());
-        told.contains("leader.replication.throttled.rate=1000000")
+        let output = java.run("kafka.admin.ConfigCommand", &[&server[..], &entity].concat());
+        output.contains("leader.replication.throttled.rate=1000000")
     };
     reassign(&["--execute", "--throttle", "1000000"]);
     // A broker applies a changed config some time after the controller has committed it.

@@ -85,8 +85,8 @@ fn a_new_user_has_a_safe_broker_at_once() {
         assert_eq!(run(kcat, "").expect_success(), large);
     }
     if let Some(java) = Java::get() {
-        let told = java.run(TOPICS, &[&as_admin[..], &["--list"]].concat());
-        assert!(told.contains("orders") && told.contains("secret"), "{told}");
+        let output = java.run(TOPICS, &[&as_admin[..], &["--list"]].concat());
+        assert!(output.contains("orders") && output.contains("secret"), "{output}");
     }
     is_measured(&dir, &server, &admin);
     boss(&["acl", "remove", "alice", "produce,consume", "topic:ord*"], "");
@@ -103,8 +103,8 @@ fn is_measured(dir: &Path, server: &str, admin: &str) {
     odradek(&run, None, "").expect_success();
     let connect = ["perf", "connect", "--bootstrap", &named, "--command-config", admin];
     let short = ["--rounds", "1", "-q", "--warmup", "50ms", "--duration", "200ms"];
-    let told = odradek(&[&connect[..], &short].concat(), None, "").expect_success();
-    assert!(told.contains("guarded"), "{told}");
+    let output = odradek(&[&connect[..], &short].concat(), None, "").expect_success();
+    assert!(output.contains("guarded"), "{output}");
 }
 
 /// The settings that `odradek secure` wrote for a node. All nodes share one machine here, so each

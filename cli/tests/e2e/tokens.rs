@@ -39,8 +39,8 @@ fn a_delegation_token_stands_for_its_owner() {
         "--renewer-principal",
         "User:bob",
     ]);
-    let row = |told: &str| {
-        let rows = told.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let row = |output: &str| {
+        let rows = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let found = rows.into_iter().find(|row| row.get(2) == Some(&"User:admin"));
         found.map(|row| (row[0].to_owned(), row[1].to_owned()))
     };

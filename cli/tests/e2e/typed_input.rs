@@ -85,7 +85,7 @@ fn plans_and_times_are_not_guessed() {
 
 /// The broker advertises a host name that the client cannot resolve.
 #[test]
-fn an_address_that_is_unknown_here_is_told_at_once() {
+fn an_address_that_is_unknown_here_is_reported_at_once() {
     let broker = Broker::own(&["advertised.listeners=PLAINTEXT://kafka.invalid:9092"]);
     run(&broker, &["topic", "create", "t"], "").expect_success();
     let mut command = Command::new(binary());

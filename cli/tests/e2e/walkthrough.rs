@@ -166,8 +166,9 @@ fn walk(scripts: Scripts) {
 
     let mut members = [0, 1].map(|_| walk.start(&["kafka-console-consumer.sh", "--group"]));
     let progress = || {
-        let told = walk.run(&["kafka-consumer-groups.sh --describe"], "");
-        let rows = told.lines().filter(|line| line.contains("readers") && line.contains("events"));
+        let output = walk.run(&["kafka-consumer-groups.sh --describe"], "");
+        let rows =
+            output.lines().filter(|line| line.contains("readers") && line.contains("events"));
         let cells = |row: &str| row.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         rows.map(cells).collect::<Vec<_>>()
     };
@@ -488,8 +489,8 @@ fn the_console_clients_meet() {
     assert!(said.ends_with("a-1\nb-2\n"), "{said}");
     let listed = run("kafka-consumer-groups.sh", &["--list"], "").expect_success();
     assert_eq!(listed, "by-file\n");
-    let told = run("kafka-log-dirs.sh", &["--describe", "--topic-list", "made-on-demand"], "");
-    assert!(told.expect_success().contains(r#""partition":"made-on-demand-0""#));
+    let output = run("kafka-log-dirs.sh", &["--describe", "--topic-list", "made-on-demand"], "");
+    assert!(output.expect_success().contains(r#""partition":"made-on-demand-0""#));
     let log = broker.data().join("made-on-demand-0/00000000000000000000.log");
     let dump = ["--files", &log.display().to_string(), "--print-data-log"];
     let dumped = ours.run("kafka-dump-log.sh", &dump, "").expect_success();

@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn test_code_is_told_from_product_code() {
+    fn test_code_is_distinguished_from_product_code() {
         let file =
             source("engine/src/a.rs", "fn a() {}\n#[cfg(test)]\nmod tests {\nfn b() {}\n}\n");
         assert_eq!(

@@ -49,16 +49,16 @@ fn synonyms_are_in_kafkas_order() {
 }
 
 #[test]
-fn clients_are_told_the_listeners_where_nothing_else_is_advertised() {
-    let told = |settings: &[&str]| {
+fn advertised_listeners_default_to_the_listeners() {
+    let described = |settings: &[&str]| {
         let builder = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
         find(builder.build().expect("valid").describe_broker(), "advertised.listeners").value
     };
     let (here, there) = ("PLAINTEXT://127.0.0.1:1", "PLAINTEXT://kafka.example:2");
     let listeners = format!("listeners={here}");
-    assert_eq!(told(&[&listeners]).as_deref(), Some(here));
+    assert_eq!(described(&[&listeners]).as_deref(), Some(here));
     let advertised = format!("advertised.listeners={there}");
-    assert_eq!(told(&[&listeners, &advertised]).as_deref(), Some(there));
+    assert_eq!(described(&[&listeners, &advertised]).as_deref(), Some(there));
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn a_groups_interval_changes_within_its_limits() {
 }
 
 #[test]
-fn inert_keys_are_told() {
+fn inert_keys_are_reported() {
     let config = Config::builder().set("num.io.threads=16").build().expect("valid");
     let (config, _) = config.with_dynamic(&set(&[("background.threads", "5")]), &set(&[]));
     let inert: Vec<_> = config.inert().into_values().collect();

@@ -53,7 +53,7 @@ fn topics_follow_what_changes_while_the_broker_runs() {
 }
 
 #[test]
-fn what_cannot_be_read_is_not_set_and_told() {
+fn an_unreadable_value_is_reported_and_not_set() {
     let overrides = set(&[("retention.ms", "x"), ("unknown", "1"), ("segment.bytes", "2097152")]);
     let topic = TopicConfig::effective(&Config::default(), &overrides);
     assert_eq!((topic.retention_ms, topic.segment_bytes), (Some(604_800_000), 2_097_152));
@@ -211,7 +211,7 @@ fn a_topics_least_lag_is_compared_with_the_brokers_greatest() {
 }
 
 #[test]
-fn inert_overrides_are_told() {
+fn inert_overrides_are_reported() {
     let overrides = set(&[("preallocate", "true"), ("retention.ms", "1")]);
     let names: Vec<_> = inert_topic_overrides(&overrides).map(|(key, _)| key.name).collect();
     assert_eq!(names, ["preallocate"]);

@@ -310,7 +310,7 @@ fn topics_are_deleted_by_name_or_id_but_not_twice() {
     ];
     let decision = world.controller.delete_topics(&request, 0);
     assert_eq!(decision.records.len(), 2);
-    let told: Vec<_> = decision
+    let results: Vec<_> = decision
         .outcome
         .iter()
         .map(|outcome| {
@@ -321,7 +321,7 @@ fn topics_are_deleted_by_name_or_id_but_not_twice() {
     let rejected = |kind, text: &str| Err((kind, text.to_owned()));
     use ErrorKind::*;
     assert_eq!(
-        told,
+        results,
         [
             ("a".to_owned(), Ok(())),
             ("b".to_owned(), Ok(())),

@@ -28,7 +28,7 @@ pub struct Leadership {
     pub(super) announced: bool,
     /// The details that other voters have reported about themselves. Below `kraft.version` 1 the
     /// log does not store them.
-    pub(super) told: BTreeMap<BrokerId, Voter>,
+    pub(super) reported: BTreeMap<BrokerId, Voter>,
 }
 
 /// The replication progress of another replica.
@@ -58,7 +58,7 @@ impl Quorum {
             durable: None,
             replicas: BTreeMap::new(),
             announced: false,
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
         });
         out.push(self.persist());
         let voter =

@@ -75,7 +75,7 @@ impl Quorum {
         if let VoterChange::Update(key, voter) = &change
             && self.kraft_version() < 1
         {
-            return self.note_told(*key, voter.clone()).map(|()| Vec::new());
+            return self.note_reported(*key, voter.clone()).map(|()| Vec::new());
         }
         let State::Leader(leadership) = &self.state else { return Err(VoterRejection::NotLeader) };
         self.check_voters_committed()?;
@@ -89,7 +89,7 @@ impl Quorum {
                 }
                 let record = KRaftVersionRecord { k_raft_version: 1 };
                 records.push(ControlRecord::KRaftVersion(record));
-                set = self.told_voters(leadership)?;
+                set = self.reported_voters(leadership)?;
             }
             _ if self.kraft_version() < 1 => return Err(VoterRejection::StaticVoters),
             VoterChange::Add(key, voter) => {
@@ -160,7 +160,7 @@ impl Quorum {
     }
 
     /// Stores the details that a voter reports about itself, for the upgrade to `kraft.version` 1.
-    fn note_told(&mut self, key: ReplicaKey, voter: Voter) -> Result<(), VoterRejection> {
+    fn note_reported(&mut self, key: ReplicaKey, voter: Voter) -> Result<(), VoterRejection> {
         let is_voter = self.voters().has(key);
         let State::Leader(leadership) = &mut self.state else {
             return Err(VoterRejection::NotLeader);
@@ -168,19 +168,19 @@ impl Quorum {
         if !is_voter {
             return Err(VoterRejection::NotFound);
         }
-        leadership.told.insert(key.id, Voter { directory: key.directory, ..voter });
+        leadership.reported.insert(key.id, Voter { directory: key.directory, ..voter });
         Ok(())
     }
 
     /// The static voters with their reported details. Fails unless all of them have reported.
-    fn told_voters(&self, leadership: &Leadership) -> Result<VoterSet, VoterRejection> {
-        let told = |id: BrokerId| match id == self.config.node {
+    fn reported_voters(&self, leadership: &Leadership) -> Result<VoterSet, VoterRejection> {
+        let reported = |id: BrokerId| match id == self.config.node {
             true => Some(self.own_voter()),
-            false => leadership.told.get(&id).cloned(),
+            false => leadership.reported.get(&id).cloned(),
         };
         let ready = |voter: &Voter| !voter.directory.is_zero() && voter.kraft_version.contains(1);
         let voters = self.voters().ids().map(|id| {
-            let voter = told(id).filter(ready).ok_or(VoterRejection::Silent(id))?;
+            let voter = reported(id).filter(ready).ok_or(VoterRejection::Silent(id))?;
             Ok((id, voter))
         });
         Ok(VoterSet { voters: voters.collect::<Result<Vec<_>, _>>()?.into_iter().collect() })

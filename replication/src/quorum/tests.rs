@@ -278,7 +278,7 @@ fn every_start_is_a_new_epoch() {
 }
 
 #[test]
-fn a_moved_listener_is_told() {
+fn a_moved_listener_is_reported() {
     let mut recovered = formatted();
     let mut set = format::own_voter_set(&config());
     set.voters.get_mut(&BrokerId(1)).expect("own").endpoints[0].port = 1;
@@ -310,7 +310,7 @@ fn a_static_lone_voter_of_kafka_goes_on_at_level_0() {
 }
 
 #[test]
-fn who_may_not_lead_alone_is_told_why() {
+fn a_node_that_may_not_lead_alone_gets_the_reason() {
     let rejected = |recovered| {
         Quorum::start(Duration::ZERO, config(), recovered).map(|_| ()).expect_err("rejected")
     };

@@ -71,7 +71,7 @@ fn what_is_no_frame_closes_the_connection() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
+fn an_unknown_version_of_api_versions_gets_the_known_ones() {
     let mut broker = super::broker();
     for version in [6, 99, i16::MAX, -1] {
         let bytes = Bytes::new().raw(&noise(40, 1)).request(18, version, true);

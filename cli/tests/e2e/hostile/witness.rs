@@ -30,8 +30,8 @@ impl Witness {
         create_topic(&address, &topic, 1, &[]);
         let stop = Arc::new(AtomicBool::new(false));
         let turns = Arc::new(AtomicUsize::new(0));
-        let (told, counted) = (Arc::clone(&stop), Arc::clone(&turns));
-        let thread = thread::spawn(move || testify(&address, &topic, &told, &counted));
+        let (stopping, counted) = (Arc::clone(&stop), Arc::clone(&turns));
+        let thread = thread::spawn(move || testify(&address, &topic, &stopping, &counted));
         Self { stop, turns, thread }
     }
 

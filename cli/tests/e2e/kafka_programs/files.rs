@@ -94,7 +94,8 @@ fn the_files_of_a_running_broker_are_whole() {
         assert_eq!(indexes.len(), 1, "{suffix}");
         let report = dump(java, &["--index-sanity-check"], &indexes);
         // An index may be empty: two small records need no entry.
-        let is_sound = ["passed sanity check", "is empty"].iter().any(|told| report.contains(told));
+        let is_sound =
+            ["passed sanity check", "is empty"].iter().any(|message| report.contains(message));
         assert!(is_sound && !report.contains("ismatch"), "{report}");
     }
     let partitions = std::fs::read_dir(&data).expect("a data directory");

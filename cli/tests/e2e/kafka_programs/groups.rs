@@ -162,9 +162,9 @@ fn a_consumer_group_is_read_described_and_deleted() {
     let dumped = dump_of_groups(java, &data_of(&home));
     for kind in ["3", "5", "6", "7", "8"] {
         let key = format!(r#"key: {{"type":"{kind}","data":{{"groupId":"{group}""#);
-        let told: Vec<&str> = dumped.lines().filter(|line| line.contains(&key)).collect();
-        let deleted = told.last().is_some_and(|line| line.ends_with("payload: <DELETE>"));
-        assert!(told.len() > 1 && deleted, "{kind}: {told:#?}");
+        let matching: Vec<&str> = dumped.lines().filter(|line| line.contains(&key)).collect();
+        let deleted = matching.last().is_some_and(|line| line.ends_with("payload: <DELETE>"));
+        assert!(matching.len() > 1 && deleted, "{kind}: {matching:#?}");
     }
 }
 

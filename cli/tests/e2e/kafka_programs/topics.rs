@@ -32,8 +32,8 @@ fn a_topic_lives_and_dies() {
     let id = id.split_whitespace().next().expect("a topic's id");
     let by_id = programs.run(TOPICS, &["--describe", "--topic-id", id]);
     // When describing by id, the tool shows no ELR, with any broker.
-    let shown = |told: &str| -> Vec<String> {
-        told.lines().map(|line| line.split("\tElr:").next().unwrap_or(line).to_owned()).collect()
+    let shown = |output: &str| -> Vec<String> {
+        output.lines().map(|line| line.split("\tElr:").next().unwrap_or(line).to_owned()).collect()
     };
     assert_eq!(shown(&by_id), shown(&described));
 

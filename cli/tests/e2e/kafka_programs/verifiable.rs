@@ -102,9 +102,9 @@ fn counts(members: &[&Member]) -> BTreeMap<(i64, i64), u32> {
 fn produce(programs: &Programs, topic: &str, count: &str) {
     let said =
         programs.run(PRODUCER, &["--topic", topic, "--max-messages", count, "--throughput", "500"]);
-    let told = said.lines().rev().find_map(|line| serde_json::from_str::<Value>(line).ok());
-    let told = told.expect("its last words");
-    assert_eq!(told["acked"].to_string().trim_matches('"'), count, "{told}");
+    let summary = said.lines().rev().find_map(|line| serde_json::from_str::<Value>(line).ok());
+    let summary = summary.expect("its last words");
+    assert_eq!(summary["acked"].to_string().trim_matches('"'), count, "{summary}");
 }
 
 /// Members of the consumer protocol learn of each step of a rebalance by a heartbeat, which they

@@ -95,7 +95,7 @@ fn offsets_take_effect_with_their_transaction() {
     let producer = producer(broker.address(), &topic);
     let member = consumer(broker.address(), &[("group.id", &topic)]);
     let group = member.group_metadata().expect("a group");
-    let told = || {
+    let committed_offset = || {
         let mut requested = TopicPartitionList::new();
         requested.add_partition(&topic, 0);
         member.committed_offsets(requested, timeout()).expect("a response").elements()[0].offset()
@@ -114,7 +114,7 @@ fn offsets_take_effect_with_their_transaction() {
             true => producer.commit_transaction(timeout()).expect("committed"),
             false => producer.abort_transaction(timeout()).expect("aborted"),
         }
-        assert_eq!(told(), expected, "after {offset}");
+        assert_eq!(committed_offset(), expected, "after {offset}");
     }
 }
 

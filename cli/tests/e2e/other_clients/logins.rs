@@ -141,7 +141,7 @@ fn librdkafka_and_java_log_in() {
         fs::write(&file, text).expect("a writable home");
         let file = file.display().to_string();
         let list = ["--bootstrap-server", &guarded.address, "--command-config", &file, "--list"];
-        let told = java.run("org.apache.kafka.tools.TopicCommand", &list);
-        assert!(told.contains("logins"), "{mechanism}: {told}");
+        let output = java.run("org.apache.kafka.tools.TopicCommand", &list);
+        assert!(output.contains("logins"), "{mechanism}: {output}");
     }
 }

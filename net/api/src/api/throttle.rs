@@ -57,7 +57,7 @@ impl Meter {
     #[inline]
     pub(crate) fn leave(&mut self, is_done: bool) {
         let core = &self.cx.core;
-        if is_done && core.quotas.turn.get().told.is_none() {
+        if is_done && core.quotas.turn.get().reported.is_none() {
             // Throttle the client even if no response reports the throttle time.
             self.cx.throttle_ms();
         }
@@ -153,13 +153,13 @@ impl Cx {
     #[cold]
     fn charge(&self, response_bytes: usize) -> i32 {
         let mut turn = self.core.quotas.turn.get();
-        let throttle = turn.told.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
+        let throttle = turn.reported.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
         let millis = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
-        if turn.told.is_none() && millis > 0 {
+        if turn.reported.is_none() && millis > 0 {
             self.conn.mute(self.core.rt.now(), throttle);
             self.core.metrics.requests_throttled.inc();
         }
-        turn.told = Some(throttle);
+        turn.reported = Some(throttle);
         self.core.quotas.turn.set(turn);
         millis
     }

@@ -88,13 +88,13 @@ pub type OffsetsOfGroups = Vec<Result<OffsetsOfGroup, ErrorCode>>;
 /// Offsets of one group.
 pub enum OffsetsOfGroup {
     /// The requested offsets, in request order.
-    Requested(Vec<OffsetTold>),
+    Requested(Vec<OffsetResult>),
     /// All offsets, sorted by topic and partition.
-    All(Vec<(String, i32, OffsetTold)>),
+    All(Vec<(String, i32, OffsetResult)>),
 }
 
 /// The committed offset if there is one, or the error to return instead.
-pub type OffsetTold = Result<Option<CommittedOffset>, ErrorCode>;
+pub type OffsetResult = Result<Option<CommittedOffset>, ErrorCode>;
 
 /// OffsetDelete: deletes committed offsets of a group.
 pub struct DeleteOffsets {

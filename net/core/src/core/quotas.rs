@@ -69,7 +69,7 @@ pub struct Turn {
     /// The throttle time that the request has incurred so far.
     pub owed: Duration,
     /// The throttle time that was sent to the client.
-    pub told: Option<Duration>,
+    pub reported: Option<Duration>,
 }
 
 impl Quotas {

@@ -320,10 +320,10 @@ impl Run {
         }
         let task = what(Client::new(&self.scene, self.rng.fork()));
         let done = Rc::new(Cell::new(false));
-        let told = Rc::clone(&done);
+        let done_in_task = Rc::clone(&done);
         let task = async move {
             task.await;
-            told.set(true);
+            done_in_task.set(true);
         };
         self.scene.rt.spawn("client", task).detach();
         if !self.pass(AUDIT_MAX, || done.get()) {

@@ -50,11 +50,11 @@ impl Run {
     fn has_port(&mut self, place: usize, is_wanted: fn(u16) -> bool) -> bool {
         let id = i32::from(self.machine(place).0);
         let found = Rc::new(Cell::new(false));
-        let told = Rc::clone(&found);
+        let found_in_task = Rc::clone(&found);
         self.call(move |mut client| async move {
             for _ in 0..10 {
                 if client.port_of_voter(id).await.is_some_and(is_wanted) {
-                    return told.set(true);
+                    return found_in_task.set(true);
                 }
                 client.scene.rt.sleep(REPLICATION / 2).await;
             }

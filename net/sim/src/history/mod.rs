@@ -218,7 +218,7 @@ pub(crate) enum Event {
         offset: i64,
     },
     /// A member received its assignment.
-    Told(Told),
+    Assigned(Assigned),
     /// A classic member is about to join. As in Kafka, a KIP-848 group may accept the id of a member that it
     /// has already removed. The invariants then treat it as a new member.
     Joins {
@@ -268,7 +268,7 @@ pub(crate) enum Event {
 
 /// An assignment that a group's coordinator sent to a member.
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct Assigned {
     /// The group id.
     pub group: String,
     /// The member's number. Each new member id gets a new number.

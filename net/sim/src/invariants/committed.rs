@@ -68,9 +68,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
 }
 
 impl Known {
-    /// Checks an offset that was requested at `requested` and returned at `told`. If it is illegally below an
+    /// Checks an offset that was requested at `requested` and returned at `returned`. If it is illegally below an
     /// acknowledged commit, returns the offset of that commit.
-    fn went_back(&mut self, requested: Duration, told: Duration, offset: i64) -> Option<i64> {
+    fn went_back(&mut self, requested: Duration, returned: Duration, offset: i64) -> Option<i64> {
         let is_before = |it: &&Acknowledged| it.at <= requested && it.offset > offset;
         let before = || self.acknowledged.iter().filter(is_before);
         let highest = before().map(|it| it.offset).max()?;
@@ -80,7 +80,7 @@ impl Known {
         // The member that received this offset continues from here, and older commits no longer
         // count.
         self.acknowledged.retain(|it| !is_before(&it));
-        self.acknowledged.push(Acknowledged { at: told, offset, reign });
+        self.acknowledged.push(Acknowledged { at: returned, offset, reign });
         None
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_is_told() {
+    fn an_acknowledged_offset_is_returned() {
         let two = || vec![sent(1, 1), kept(1, 1), sent(2, 2), kept(2, 2)];
         assert_eq!(violations([two(), vec![fetched(2, 45)]].concat()), 0);
         assert_eq!(violations([two(), vec![fetched(1, 45)]].concat()), 1);

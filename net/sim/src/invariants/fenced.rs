@@ -6,7 +6,7 @@ use std::time::Duration;
 use cold::BTreeMap;
 
 use super::Report;
-use crate::history::{Event, History, Place, Told};
+use crate::history::{Assigned, Event, History, Place};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     if history.outdated {
@@ -16,14 +16,14 @@ pub(super) fn check(history: &History, report: &mut Report) {
     // For each period of ownership (`reign`): when its member last received the assignment. For each
     // partition: all its assignments.
     let mut reigns: BTreeMap<u64, (Duration, u64)> = BTreeMap::new();
-    let mut owners: BTreeMap<(&str, Place), Vec<(Duration, &Told)>> = BTreeMap::new();
+    let mut owners: BTreeMap<(&str, Place), Vec<(Duration, &Assigned)>> = BTreeMap::new();
     let mut sent: BTreeMap<(u64, i64), Duration> = BTreeMap::new();
     for (at, event) in &history.events {
         match event {
-            Event::Told(told) => {
-                for (place, reign) in &told.has {
-                    reigns.insert(*reign, (*at, told.member));
-                    owners.entry((&told.group, *place)).or_default().push((*at, told));
+            Event::Assigned(assigned) => {
+                for (place, reign) in &assigned.has {
+                    reigns.insert(*reign, (*at, assigned.member));
+                    owners.entry((&assigned.group, *place)).or_default().push((*at, assigned));
                 }
             }
             Event::CommitSent { reign, offset, .. } => {
@@ -36,13 +36,13 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 // Look for a member that certainly took the partition over before the commit was sent: it
                 // sent its request after the committing member was assigned the partition, and got its
                 // response before the commit.
-                let mut later = owners.filter(|(told, owner)| {
-                    owner.member != *member && owner.requested > *had && told < requested
+                let mut later = owners.filter(|(assigned_at, owner)| {
+                    owner.member != *member && owner.requested > *had && assigned_at < requested
                 });
-                if let Some((told, owner)) = later.next() {
+                if let Some((assigned_at, owner)) = later.next() {
                     report.violated(format!(
                         "{offset} of member {member} of {group} was taken at {requested:?} for {place}, \
-                         which member {} had since {told:?}",
+                         which member {} had since {assigned_at:?}",
                         owner.member
                     ));
                 }
@@ -60,10 +60,10 @@ mod tests {
     #[test]
     fn a_commit_to_what_is_anothers_is_seen() {
         let place = Place { topic: Uuid::ZERO, partition: 0 };
-        let told = |member: u64, requested: u64| {
+        let assigned = |member: u64, requested: u64| {
             let (group, requested) = ("g".to_owned(), Duration::from_millis(requested));
             let has = vec![(place, member)];
-            Event::Told(Told { group, member, requested, generation: 0, alike: false, has })
+            Event::Assigned(Assigned { group, member, requested, generation: 0, alike: false, has })
         };
         let (group, offset, reign) = ("g".to_owned(), 1, 1);
         let sent = Event::CommitSent { group: group.clone(), place, offset, reign };
@@ -75,9 +75,17 @@ mod tests {
             check(&History { events, ..History::default() }, &mut report);
             report.found.len()
         };
-        assert_eq!(violations([&told(1, 5), &told(2, 15), &sent, &done]), 1);
-        assert_eq!(violations([&told(1, 5), &told(2, 5), &sent, &done]), 0, "which comes first?");
-        assert_eq!(violations([&told(1, 5), &sent, &told(2, 25), &done]), 0, "it was sent before");
-        assert_eq!(violations([&told(1, 5), &told(1, 15), &sent, &done]), 0);
+        assert_eq!(violations([&assigned(1, 5), &assigned(2, 15), &sent, &done]), 1);
+        assert_eq!(
+            violations([&assigned(1, 5), &assigned(2, 5), &sent, &done]),
+            0,
+            "which comes first?"
+        );
+        assert_eq!(
+            violations([&assigned(1, 5), &sent, &assigned(2, 25), &done]),
+            0,
+            "it was sent before"
+        );
+        assert_eq!(violations([&assigned(1, 5), &assigned(1, 15), &sent, &done]), 0);
     }
 }

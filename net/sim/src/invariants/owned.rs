@@ -11,7 +11,7 @@ use std::time::Duration;
 use cold::BTreeMap;
 
 use super::Report;
-use crate::history::{Event, History, Place, Told};
+use crate::history::{Assigned, Event, History, Place};
 
 #[derive(Default)]
 struct Known<'a> {
@@ -35,9 +35,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
     let mut known = Known::default();
     for (at, event) in &history.events {
         match event {
-            Event::Told(told) => {
-                known.look_back(*at, told, report);
-                known.look_around(*at, told, report);
+            Event::Assigned(assigned) => {
+                known.look_back(*at, assigned, report);
+                known.look_around(*at, assigned, report);
             }
             Event::GaveUp { member, places } => {
                 for ((_, place), owners) in &mut known.owners {
@@ -60,8 +60,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
 
 impl<'a> Known<'a> {
     /// Checks that generations do not decrease.
-    fn look_back(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
-        let Told { group, member, requested, generation, .. } = told;
+    fn look_back(&mut self, at: Duration, assigned: &'a Assigned, report: &mut Report) {
+        let Assigned { group, member, requested, generation, .. } = assigned;
         let is_new = !self.epochs.contains_key(member);
         let former = self.epochs.insert(*member, *generation);
         if let Some(former) = former.filter(|former| former > generation) {
@@ -70,12 +70,14 @@ impl<'a> Known<'a> {
             ));
         }
         // A group that became empty may restart its generations under the other protocol.
-        if !told.alike {
+        if !assigned.alike {
             return;
         }
         let all = self.generations.entry(group).or_default();
-        let before =
-            all.iter().filter(|(told, _)| told < requested).map(|(_, generation)| *generation);
+        let before = all
+            .iter()
+            .filter(|(assigned_at, _)| assigned_at < requested)
+            .map(|(_, generation)| *generation);
         // Check only new members: under KIP-848, existing ones catch up with the group epoch at
         // their own pace.
         if let Some(former) = before.max().filter(|former| is_new && former > generation) {
@@ -87,10 +89,10 @@ impl<'a> Known<'a> {
     }
 
     /// Checks that no other member owns the partitions in this assignment.
-    fn look_around(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
-        let Told { group, member, requested, generation, .. } = told;
-        for (place, _) in &told.has {
-            if told.alike {
+    fn look_around(&mut self, at: Duration, assigned: &'a Assigned, report: &mut Report) {
+        let Assigned { group, member, requested, generation, .. } = assigned;
+        for (place, _) in &assigned.has {
+            if assigned.alike {
                 let owner = self.by_generation.entry((group, *generation, *place));
                 let owner = *owner.or_insert(*member);
                 if owner != *member {
@@ -134,10 +136,10 @@ mod tests {
 
     const PLACE: Place = Place { topic: Uuid::ZERO, partition: 0 };
 
-    fn told(member: u64, requested_ms: u64, generation: i32, alike: bool) -> Event {
+    fn assigned(member: u64, requested_ms: u64, generation: i32, alike: bool) -> Event {
         let (group, requested) = ("g".to_owned(), Duration::from_millis(requested_ms));
         let has = vec![(PLACE, member)];
-        Event::Told(Told { group, member, requested, generation, alike, has })
+        Event::Assigned(Assigned { group, member, requested, generation, alike, has })
     }
 
     fn vouched(member: u64, requested_ms: u64) -> Event {
@@ -154,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_partition_of_a_member_is_not_anothers() {
-        let both = vec![told(1, 5, 1, false), told(2, 15, 2, false)];
+        let both = vec![assigned(1, 5, 1, false), assigned(2, 15, 2, false)];
         assert_eq!(violations(both.clone()), 0, "the first one may be none by then");
         assert_eq!(violations([both.clone(), vec![vouched(1, 19)]].concat()), 0, "it was one then");
         assert_eq!(violations([both.clone(), vec![vouched(1, 25)]].concat()), 1);
@@ -162,16 +164,16 @@ mod tests {
         let between = [&both[..1], &[given_up], &both[1..], &[vouched(1, 35)]].concat();
         assert_eq!(violations(between), 0);
         // The second member's response may be older than the first member's.
-        let crossed = vec![told(1, 5, 1, false), told(2, 9, 2, false), vouched(1, 25)];
+        let crossed = vec![assigned(1, 5, 1, false), assigned(2, 9, 2, false), vouched(1, 25)];
         assert_eq!(violations(crossed), 0);
     }
 
     #[test]
     fn a_generation_has_one_owner_and_none_comes_again() {
-        assert_eq!(violations(vec![told(1, 5, 3, true), told(2, 5, 3, true)]), 1);
-        assert_eq!(violations(vec![told(1, 5, 3, false), told(1, 15, 2, false)]), 1);
-        assert_eq!(violations(vec![told(1, 5, 3, true), told(2, 15, 2, true)]), 1);
-        assert_eq!(violations(vec![told(1, 5, 3, true), told(2, 9, 2, true)]), 0);
-        assert_eq!(violations(vec![told(1, 5, 3, false), told(2, 15, 2, false)]), 0);
+        assert_eq!(violations(vec![assigned(1, 5, 3, true), assigned(2, 5, 3, true)]), 1);
+        assert_eq!(violations(vec![assigned(1, 5, 3, false), assigned(1, 15, 2, false)]), 1);
+        assert_eq!(violations(vec![assigned(1, 5, 3, true), assigned(2, 15, 2, true)]), 1);
+        assert_eq!(violations(vec![assigned(1, 5, 3, true), assigned(2, 9, 2, true)]), 0);
+        assert_eq!(violations(vec![assigned(1, 5, 3, false), assigned(2, 15, 2, false)]), 0);
     }
 }

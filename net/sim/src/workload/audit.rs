@@ -7,7 +7,7 @@ use wire::error_code::ErrorCode;
 
 use super::Client;
 use super::consumer::EARLIEST;
-use super::produce::{PRODUCE_VERSION, Size, note_sent, note_told, outcomes, prepare, request};
+use super::produce::{PRODUCE_VERSION, Size, note_result, note_sent, outcomes, prepare, request};
 use super::reading::FetchSpec;
 use crate::history::{AppendWait, Audit, Place};
 
@@ -87,11 +87,11 @@ impl Client {
             let one = [&batch];
             self.turn_to_leader(place).await;
             note_sent(&self.scene, &one);
-            let told = self.call(PRODUCE_VERSION, &request(-1, &one), outcomes).await;
-            let code = match told.as_deref() {
-                Some([told, ..]) => {
-                    note_told(&self.scene, &batch, *told);
-                    Some(told.code)
+            let results = self.call(PRODUCE_VERSION, &request(-1, &one), outcomes).await;
+            let code = match results.as_deref() {
+                Some([result, ..]) => {
+                    note_result(&self.scene, &batch, *result);
+                    Some(result.code)
                 }
                 _ => None,
             };

@@ -83,8 +83,8 @@ impl Client {
             while !self.scene.is_doomed(place.topic) {
                 match self.fetch_offset(&group, None, place).await {
                     Some((ErrorCode::NONE, _)) => break,
-                    told if self.scene.now() > deadline => {
-                        let message = format!("{group} does not tell its offset: {told:?}");
+                    response if self.scene.now() > deadline => {
+                        let message = format!("{group} does not tell its offset: {response:?}");
                         return self.scene.violate("alive", message);
                     }
                     _ => self.back_off().await,

@@ -23,11 +23,11 @@ impl Client {
         let began = self.scene.now();
         let deadline = began + PATIENCE * 2;
         loop {
-            let mut told = Vec::new();
+            let mut responses = Vec::new();
             for node in 0..self.scene.addrs.len() {
-                told.push(self.all_leads(node).await);
+                responses.push(self.all_leads(node).await);
             }
-            let Some(trouble) = self.trouble(&told) else { break };
+            let Some(trouble) = self.trouble(&responses) else { break };
             if self.scene.now() > deadline {
                 let invariant = if trouble.contains("say") { "images" } else { "alive" };
                 return self.scene.violate(invariant, trouble);
@@ -43,9 +43,9 @@ impl Client {
     }
 
     /// Says why the cluster has not converged yet, or `None` if it has.
-    fn trouble(&self, told: &[Option<Vec<Lead>>]) -> Option<String> {
-        for (id, told) in (1..).zip(told) {
-            let Some(leads) = told else { return Some(format!("node {id} does not answer")) };
+    fn trouble(&self, responses: &[Option<Vec<Lead>>]) -> Option<String> {
+        for (id, response) in (1..).zip(responses) {
+            let Some(leads) = response else { return Some(format!("node {id} does not answer")) };
             let lacks = |lead: &&Lead| lead.leader < 0 || lead.in_sync.len() < lead.replicas.len();
             if let Some(lead) = leads.iter().find(lacks) {
                 return Some(format!("node {id}: not all replicas are back: {lead:?}"));
@@ -53,8 +53,8 @@ impl Client {
         }
         // Compare with the newest image, because all brokers may lag behind the controller equally.
         let newest = self.scene.history.borrow().newest_image().map(leads_in);
-        let differ = told.iter().any(|other| *other != newest);
-        differ.then(|| format!("the nodes say {told:?}, but the metadata has {newest:?}"))
+        let differ = responses.iter().any(|other| *other != newest);
+        differ.then(|| format!("the nodes say {responses:?}, but the metadata has {newest:?}"))
     }
 
     async fn all_leads(&mut self, node: usize) -> Option<Vec<Lead>> {

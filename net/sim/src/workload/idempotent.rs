@@ -8,7 +8,8 @@ use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse}
 
 use super::Client;
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, Told, note_sent, note_told, outcomes, prepare, request,
+    PRODUCE_VERSION, Prepared, ProduceResult, Size, note_result, note_sent, outcomes, prepare,
+    request,
 };
 use crate::client::Lost;
 use crate::history::{Batch, Place};
@@ -147,24 +148,24 @@ async fn round(client: &mut Client, left: &mut Vec<Prepared>) -> Result<Option<E
     let mut rejected = None;
     let mut done = Vec::new();
     for (index, pending) in pending.into_iter().enumerate() {
-        let told = client.connection().await?.response(pending, outcomes).await;
-        let told = match told {
-            Ok(told) => told,
+        let results = client.connection().await?.response(pending, outcomes).await;
+        let results = match results {
+            Ok(results) => results,
             Err(why) => {
                 keep_others(left, &done);
                 return Err(why);
             }
         };
         client.on_response();
-        let Some(told) = told.first() else {
+        let Some(result) = results.first() else {
             return Err(Lost::Nonsense("a response without the partition".to_owned()));
         };
-        note_told(&client.scene, &left[index], *told);
-        match *told {
-            Told { code, .. } if code.is_ok() => done.push(left[index].number),
+        note_result(&client.scene, &left[index], *result);
+        match *result {
+            ProduceResult { code, .. } if code.is_ok() => done.push(left[index].number),
             // Only the first error counts: after a rejected batch, the later ones are out of
             // sequence.
-            Told { code, .. } => rejected = rejected.or(Some(code)),
+            ProduceResult { code, .. } => rejected = rejected.or(Some(code)),
         }
     }
     keep_others(left, &done);

@@ -13,7 +13,7 @@ use wire::msg::list_offsets::{
 use wire::msg::produce::ProduceRequest;
 
 use super::Client;
-use super::produce::{PRODUCE_VERSION, Size, note_sent, note_told, outcomes, prepare, request};
+use super::produce::{PRODUCE_VERSION, Size, note_result, note_sent, outcomes, prepare, request};
 use crate::history::Place;
 
 impl Client {
@@ -65,7 +65,7 @@ impl Client {
         let request = ProduceRequest { timeout_ms: TIMEOUT_MS, ..request(-1, &all) };
         let results = self.call(PRODUCE_VERSION, &request, outcomes).await;
         for (batch, result) in batches.iter().zip(results.into_iter().flatten()) {
-            note_told(&self.scene, batch, result);
+            note_result(&self.scene, batch, result);
         }
     }
 

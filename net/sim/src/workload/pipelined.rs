@@ -13,7 +13,7 @@ use wire::error_code::ErrorCode;
 use super::Client;
 use super::idempotent::{Identity, check_rejection, introduce};
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, note_sent, note_told, outcomes, prepare, request,
+    PRODUCE_VERSION, Prepared, Size, note_result, note_sent, outcomes, prepare, request,
 };
 use crate::client::Lost;
 use crate::history::Place;
@@ -100,13 +100,13 @@ impl Burst {
                 sent += 1;
             }
             let Some((pending, batch)) = under_way.pop_front() else { return Ok(rejected) };
-            let told = client.connection().await?.response(pending, outcomes).await?;
+            let results = client.connection().await?.response(pending, outcomes).await?;
             client.on_response();
-            let Some(told) = told.first() else {
+            let Some(result) = results.first() else {
                 return Err(Lost::Nonsense("a response without the partition".to_owned()));
             };
-            note_told(&client.scene, &batch, *told);
-            if told.code.is_ok() {
+            note_result(&client.scene, &batch, *result);
+            if result.code.is_ok() {
                 // After a rejection, keep the later batches queued for a resend even if they were
                 // acknowledged: a broker remembers only a producer's last five batches.
                 if rejected.is_none() {
@@ -116,7 +116,7 @@ impl Burst {
             } else {
                 // Only the first error counts: after a rejected batch, the later ones are out of
                 // sequence.
-                rejected = rejected.or(Some(told.code));
+                rejected = rejected.or(Some(result.code));
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use super::Client;
 use super::produce::{
-    PRODUCE_VERSION, Prepared, Size, note_sent, note_told, outcomes, prepare, request,
+    PRODUCE_VERSION, Prepared, Size, note_result, note_sent, outcomes, prepare, request,
 };
 
 pub(super) async fn run(mut client: Client) {
@@ -52,9 +52,11 @@ pub(super) async fn send(client: &mut Client, acks: i16, batches: &[Prepared]) -
         return true;
     }
     note_sent(&client.scene, &all);
-    let Some(told) = client.call(PRODUCE_VERSION, &request, outcomes).await else { return false };
-    for (batch, told) in batches.iter().zip(told) {
-        note_told(&client.scene, batch, told);
+    let Some(results) = client.call(PRODUCE_VERSION, &request, outcomes).await else {
+        return false;
+    };
+    for (batch, result) in batches.iter().zip(results) {
+        note_result(&client.scene, batch, result);
     }
     true
 }

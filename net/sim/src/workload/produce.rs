@@ -37,7 +37,7 @@ pub(super) enum Size {
 
 /// One partition's result in a Produce response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Told {
+pub(super) struct ProduceResult {
     pub(super) code: ErrorCode,
     pub(super) base: i64,
 }
@@ -115,16 +115,19 @@ pub(super) fn request<'a>(acks: i16, batches: &'a [&'a Prepared]) -> ProduceRequ
 }
 
 /// Decodes a Produce response.
-pub(super) fn outcomes(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<Told>, DecodeError> {
+pub(super) fn outcomes(
+    cur: &mut Cursor<'_>,
+    version: i16,
+) -> Result<Vec<ProduceResult>, DecodeError> {
     let response = ProduceResponse::decode(cur, version)?;
-    let mut told = Vec::new();
+    let mut results = Vec::new();
     for topic in &response.responses {
-        told.extend(topic.partition_responses.iter().map(|partition| Told {
+        results.extend(topic.partition_responses.iter().map(|partition| ProduceResult {
             code: ErrorCode(partition.error_code),
             base: partition.base_offset,
         }));
     }
-    Ok(told)
+    Ok(results)
 }
 
 /// Records in the history that these batches are being sent.
@@ -144,26 +147,26 @@ pub(super) fn note_sent(scene: &Scene, batches: &[&Prepared]) {
 }
 
 /// Records a batch's result in the history.
-pub(super) fn note_told(scene: &Scene, batch: &Prepared, told: Told) {
+pub(super) fn note_result(scene: &Scene, batch: &Prepared, result: ProduceResult) {
     let now = scene.now();
     let mut history = scene.history.borrow_mut();
-    history.say(now, || format!("batch {}: {} at {}", batch.number, told.code, told.base));
+    history.say(now, || format!("batch {}: {} at {}", batch.number, result.code, result.base));
     let noted = &mut history.batches[batch.number];
-    if !told.code.is_ok() {
-        noted.rejected = Some(told.code);
+    if !result.code.is_ok() {
+        noted.rejected = Some(result.code);
         return;
     }
     match noted.acked {
         None => {
-            noted.acked = Some(told.base);
+            noted.acked = Some(result.base);
             if noted.acks == -1 {
                 history.steps.push(Step::Acked(batch.number));
             }
         }
-        Some(before) if before != told.base => {
+        Some(before) if before != result.base => {
             let message = format!(
                 "batch {} was acknowledged at {before}, and again at {}",
-                batch.number, told.base
+                batch.number, result.base
             );
             history.violate(now, "exactly_once", message);
         }

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_types_are_told_from_damage() {
+    fn unknown_types_are_distinguished_from_damage() {
         let unknown = GroupRecord::decode(&[0, 9], None);
         assert_eq!(unknown, Err(GroupRecordError::UnknownType(9)));
         let GroupRecord::OffsetCommit(key, _) = offset(-1) else { unreachable!() };

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_types_are_told_from_damage() {
+    fn unknown_types_are_distinguished_from_damage() {
         let unknown = TransactionRecord::decode(b"\0\x01\0\0", None);
         assert_eq!(unknown, Err(TransactionRecordError::UnknownType(1)));
         let tombstone = TransactionRecord::decode(b"\0\0\0\x01a", None).expect("a tombstone");

@@ -56,7 +56,7 @@ fn what_cannot_be_is_rejected_alone() {
         change(&[("ip", Some("10.0.0.1"))], &connections),
         change(&user, &rate),
     ];
-    let (told, records) = alter(&mut world, changes);
+    let (errors, records) = alter(&mut world, changes);
     let expected = [
         "empty client quota entity",
         "entity type: group",
@@ -69,8 +69,11 @@ fn what_cannot_be_is_rejected_alone() {
         "greater than 0",
         "whole number",
     ];
-    for (told, expected) in told.iter().zip(expected) {
-        assert!(told.as_ref().is_some_and(|text| text.contains(expected)), "{told:?}: {expected}");
+    for (error, expected) in errors.iter().zip(expected) {
+        assert!(
+            error.as_ref().is_some_and(|text| text.contains(expected)),
+            "{error:?}: {expected}"
+        );
     }
-    assert_eq!((&told[10..], records), (&[None, None][..], 2));
+    assert_eq!((&errors[10..], records), (&[None, None][..], 2));
 }

@@ -574,8 +574,8 @@ impl World {
     }
 
     /// Describes the state of each node.
-    fn told(&self) -> String {
-        let told = self.nodes.iter().enumerate().map(|(at, node)| {
+    fn describe(&self) -> String {
+        let lines = self.nodes.iter().enumerate().map(|(at, node)| {
             let Some(quorum) = &node.quorum else { return format!("{at}: down") };
             let voters: Vec<_> = quorum.voters().ids().map(|id| id.0).collect();
             let last = node.log.last().map_or(0, |entry| entry.epoch);
@@ -585,7 +585,7 @@ impl World {
                 "{at}: epoch {epoch}, log {len} {last}, voters {voters:?}, {leader:?} {state:?}"
             )
         });
-        told.collect::<Vec<_>>().join("\n")
+        lines.collect::<Vec<_>>().join("\n")
     }
 
     fn run(&mut self, span: Duration) -> Result<(), String> {
@@ -615,7 +615,9 @@ fn history(seed: u64, plant: Plant) -> Result<(), String> {
     world.run(Duration::from_secs(2))?;
     match world.committed.len() > before {
         true => Ok(()),
-        false => Err(format!("nothing is committed although all nodes are up\n{}", world.told())),
+        false => {
+            Err(format!("nothing is committed although all nodes are up\n{}", world.describe()))
+        }
     }
 }
 

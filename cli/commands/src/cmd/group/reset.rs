@@ -34,7 +34,7 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs) -> Result<()> {
         let Some(target) = targets.get(name) else { continue };
         reject_active(groups, name)?;
         let Plan { offsets, notes } = plan(groups, name, &scope, target)?;
-        notes.iter().for_each(|note| eprintln!("odradek: {}", told(note)));
+        notes.iter().for_each(|note| eprintln!("odradek: {}", describe_note(note)));
         plans.insert(name.clone(), offsets);
     }
     if args.execute {
@@ -113,7 +113,7 @@ fn show(args: &ResetArgs, plans: &BTreeMap<String, Offsets>) {
     print(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], rows.collect());
 }
 
-fn told(note: &Note) -> String {
+fn describe_note(note: &Note) -> String {
     match note {
         Note::AboveEnd(at, offset) => {
             format!("{at}: {offset} is past the end, using the end offset")

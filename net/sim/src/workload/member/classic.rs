@@ -98,7 +98,7 @@ impl Member {
             ))
         });
         match received.await {
-            Some((ErrorCode::NONE, has)) => self.told(topic, requested, &has, is_guest),
+            Some((ErrorCode::NONE, has)) => self.note_assignment(topic, requested, &has, is_guest),
             Some((ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION, _)) => {}
             Some((ErrorCode::UNKNOWN_MEMBER_ID, _)) => self.forget(),
             other => self.wait_for_coordinator(other.map(|(code, _)| code)).await,

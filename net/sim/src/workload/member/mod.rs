@@ -32,7 +32,7 @@ use self::crew::{Crew, Protocol};
 pub(crate) use self::settle::settle;
 use super::Client;
 use super::admin::SHARED;
-use crate::history::{Event, Place, Told};
+use crate::history::{Assigned, Event, Place};
 
 /// A group member, or a consumer that is about to join.
 pub(crate) struct Member {
@@ -53,7 +53,7 @@ pub(crate) struct Member {
     is_in: bool,
     has: BTreeMap<i32, Holding>,
     /// The last assignment of this member id, even if it has given the partitions up since. Each partition
-    /// has the number of its period of ownership; see [`Member::told`].
+    /// has the number of its period of ownership; see [`Member::note_assignment`].
     former: BTreeMap<i32, u64>,
     /// When its next heartbeat is due.
     beat_at: Duration,
@@ -190,7 +190,7 @@ impl Member {
 
     /// Records a new assignment, from the response to a request sent at `requested`. With `goes_on`, partitions
     /// that it already had stay in the same period of ownership, so a commit still in flight remains valid.
-    fn told(
+    fn note_assignment(
         &mut self,
         topic: Uuid,
         requested: Duration,
@@ -208,7 +208,7 @@ impl Member {
         }
         let has = self.former.iter();
         let has = has.map(|(partition, reign)| (Place { topic, partition: *partition }, *reign));
-        self.client.scene.note(Event::Told(Told {
+        self.client.scene.note(Event::Assigned(Assigned {
             group: self.crew.group.clone(),
             member: self.number,
             requested,

@@ -46,20 +46,20 @@ impl Member {
         }
         self.client.turn_to_coordinator(&self.crew.group).await;
         let requested = self.client.scene.now();
-        let Some(told) = self.say(topic).await else {
+        let Some(response) = self.say(topic).await else {
             self.modern.tells_all = true;
             return;
         };
-        match told.code {
+        match response.code {
             ErrorCode::NONE => {
                 (self.modern.tells_owned, self.modern.tells_all) = (false, false);
-                self.epoch = told.epoch;
+                self.epoch = response.epoch;
                 self.beat_at = self.client.scene.now() + self.crew.pace.beat;
-                self.note_if_still_member(requested, Some(told.code));
-                if let Some(assignment) = told.assignment {
+                self.note_if_still_member(requested, Some(response.code));
+                if let Some(assignment) = response.assignment {
                     self.take(topic, requested, assignment);
-                    self.modern.tells_owned |= self.modern.standbys != told.standbys;
-                    self.modern.standbys = told.standbys;
+                    self.modern.tells_owned |= self.modern.standbys != response.standbys;
+                    self.modern.standbys = response.standbys;
                 }
             }
             ErrorCode::UNKNOWN_MEMBER_ID
@@ -110,7 +110,7 @@ impl Member {
 
     /// Accepts a new assignment. Partitions that are not in it are revoked a little later.
     fn take(&mut self, topic: Uuid, requested: Duration, assignment: BTreeSet<i32>) {
-        self.told(topic, requested, &assignment, true);
+        self.note_assignment(topic, requested, &assignment, true);
         // Acknowledge a changed assignment in the next heartbeat.
         self.modern.tells_owned = self.modern.target != assignment;
         self.modern.target = assignment;

@@ -44,8 +44,8 @@ impl Member {
             Protocol::Classic => None,
             Protocol::Modern | Protocol::Streams => Some((&*self.id, self.epoch)),
         };
-        let told = self.client.fetch_offset(&self.crew.group, who, place).await;
-        let (code, offset) = told.map_or((None, -1), |(code, offset)| (Some(code), offset));
+        let response = self.client.fetch_offset(&self.crew.group, who, place).await;
+        let (code, offset) = response.map_or((None, -1), |(code, offset)| (Some(code), offset));
         self.take_rejection(code).await;
         (code == Some(ErrorCode::NONE)).then_some(offset.max(0))
     }
@@ -54,8 +54,8 @@ impl Member {
     pub(super) async fn look(&mut self, topic: Uuid, partitions: i32) {
         let partition = self.client.rng.below(u64::try_from(partitions).expect("some"));
         let place = Place { topic, partition: i32::try_from(partition).expect("few") };
-        let told = self.client.fetch_offset(&self.crew.group, None, place).await;
-        self.wait_for_coordinator_unless_ok(told.map(|(code, _)| code)).await;
+        let response = self.client.fetch_offset(&self.crew.group, None, place).await;
+        self.wait_for_coordinator_unless_ok(response.map(|(code, _)| code)).await;
     }
 
     async fn take_rejection(&mut self, code: Option<ErrorCode>) {

@@ -79,11 +79,11 @@ impl Client {
             transaction_timeout_ms: TIMEOUT_MS,
             ..InitProducerIdRequest::default()
         };
-        let told = self.call(5, &request, |cur, version| {
-            let told = InitProducerIdResponse::decode(cur, version)?;
-            Ok((ErrorCode(told.error_code), (told.producer_id, told.producer_epoch)))
+        let response = self.call(5, &request, |cur, version| {
+            let response = InitProducerIdResponse::decode(cur, version)?;
+            Ok((ErrorCode(response.error_code), (response.producer_id, response.producer_epoch)))
         });
-        let (code, identity) = told.await?;
+        let (code, identity) = response.await?;
         self.scene.say(|| format!("{id} is taken over: {code}, {identity:?}"));
         if !code.is_ok() {
             self.back_off().await;
@@ -173,8 +173,8 @@ impl Client {
         };
         for _ in 0..TRIES {
             self.turn_to_leader(Place { topic, partition: partitions[0] }).await;
-            let Some(told) = self.call(13, &request, outcomes).await else { continue };
-            let rejected = told.iter().map(|told| told.code).find(|code| !code.is_ok());
+            let Some(results) = self.call(13, &request, outcomes).await else { continue };
+            let rejected = results.iter().map(|result| result.code).find(|code| !code.is_ok());
             self.scene
                 .say(|| format!("transaction {number} writes to {partitions:?}: {rejected:?}"));
             match rejected {
@@ -204,11 +204,14 @@ impl Client {
             if !self.scene.is_alone() && self.find_transactions(id).await.is_none() {
                 continue;
             }
-            let told = self.call(5, &request, |cur, version| {
-                let told = EndTxnResponse::decode(cur, version)?;
-                Ok((ErrorCode(told.error_code), (told.producer_id, told.producer_epoch)))
+            let response = self.call(5, &request, |cur, version| {
+                let response = EndTxnResponse::decode(cur, version)?;
+                Ok((
+                    ErrorCode(response.error_code),
+                    (response.producer_id, response.producer_epoch),
+                ))
             });
-            let Some((code, next)) = told.await else { continue };
+            let Some((code, next)) = response.await else { continue };
             self.scene.say(|| format!("transaction {number} ends, {committed}: {code}"));
             match code {
                 ErrorCode::NONE => {

@@ -21,7 +21,7 @@ struct Subscriber {
     /// It has all its records below this offset.
     next: i64,
     /// The position that it was told last. A quiet partition is not told of every record of the others.
-    told: i64,
+    reported: i64,
     must_restart: bool,
     is_current: bool,
 }
@@ -34,7 +34,8 @@ impl Subscribers {
     pub(super) fn add(&mut self, key: PartitionKey, Subscription { id, from }: Subscription) {
         let from = from.filter(|from| from.topic == self.topic).map(|from| from.next);
         let (next, must_restart) = (from.unwrap_or(0), from.is_none());
-        self.all.insert(key, Subscriber { id, next, told: next, must_restart, is_current: false });
+        self.all
+            .insert(key, Subscriber { id, next, reported: next, must_restart, is_current: false });
     }
 
     pub(super) fn remove(&mut self, key: PartitionKey, id: u64) {
@@ -87,8 +88,8 @@ impl Subscribers {
             let is_news = !records.is_empty() || (is_at_end && !it.is_current);
             it.next = until;
             it.is_current |= is_at_end;
-            if is_news || until - it.told >= UNTOLD_MAX {
-                it.told = until;
+            if is_news || until - it.reported >= UNREPORTED_MAX {
+                it.reported = until;
                 let update = CatalogUpdate {
                     subscription: it.id,
                     is_from_start: std::mem::take(&mut it.must_restart),
@@ -104,7 +105,7 @@ impl Subscribers {
 }
 
 /// How far a quiet replica's position may lag. A restart reads that much again.
-const UNTOLD_MAX: i64 = 1024;
+const UNREPORTED_MAX: i64 = 1024;
 
 #[cfg(test)]
 mod tests {
