@@ -12,7 +12,7 @@ use crate::offsets::{LATEST, look_up};
 #[derive(Debug, Clone)]
 pub struct Progress {
     pub lag: PartitionLag,
-    /// That of the committed offset.
+    /// The leader epoch of the committed offset.
     pub leader_epoch: Option<i32>,
     /// The partition exists, but its leader gave no end offset.
     pub is_offline: bool,
