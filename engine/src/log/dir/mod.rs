@@ -651,6 +651,13 @@ impl LogDir {
         self.contents.is_ours()
     }
 
+    /// The message of `error`, preceded by this directory's path unless it already contains it.
+    #[must_use]
+    pub fn error_with_path(&self, error: &LogError) -> String {
+        let (path, message) = (self.path().display().to_string(), error.to_string());
+        if message.contains(&path) { message } else { format!("{path}: {message}") }
+    }
+
     /// The path of the log directory.
     #[must_use]
     pub fn path(&self) -> &Path {

@@ -25,8 +25,8 @@ impl Serve<BrokerCore> for GatherPositions {
                     return Ok(DirPositions { failed: true, ..DirPositions::default() });
                 }
                 if call.last {
-                    dir.close_journal().await.map_err(|error| error.to_string())?;
-                    dir.checkpoint_last().await.map_err(|error| error.to_string())?;
+                    dir.close_journal().await.map_err(|error| dir.error_with_path(&error))?;
+                    dir.checkpoint_last().await.map_err(|error| dir.error_with_path(&error))?;
                 } else {
                     dir.drop_outdated_entries();
                 }

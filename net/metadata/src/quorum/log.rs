@@ -115,7 +115,9 @@ impl MetaLog {
     /// Closes the log's files.
     pub(super) async fn close(&self) -> Result<(), BootError> {
         self.synced_end.lock().await.close().await;
-        Ok(self.partition.close().await?)
+        let closed = self.partition.close().await;
+        closed
+            .map_err(|error| BootError::Metadata(self.partition.log_dir().error_with_path(&error)))
     }
 
     /// Restarts a follower's log at the end of its newest snapshot, if the log does not cover that

@@ -127,7 +127,10 @@ impl Serve<ApiCore, NodeCalls> for ClosePartitions {
                 async move {
                     rt.yield_now().await;
                     let closed = partition.close().await;
-                    closed.err().map(|error| format!("{}: {error}", partition.name()))
+                    closed.err().map(|error| {
+                        let message = partition.log_dir().error_with_path(&error);
+                        format!("{}: {message}", partition.name())
+                    })
                 }
             });
             let failures = stream::iter(closing).buffer_unordered(CLOSING_MAX);
