@@ -3,6 +3,7 @@
 use config::SchemaValidation;
 use engine::batch::header::{BatchHeader, BatchView, Batches, HEADER_BYTES, seal};
 use engine::ids::{Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
+use operations::words;
 use replication::controller::restore::{Restore, RestoreStep};
 use replication::cores::PartitionKey;
 use replication::image::ResourceKind;
@@ -46,7 +47,8 @@ pub(super) fn plan(
     for (index, log) in old.logs.iter().enumerate().filter(|(_, it)| it.unstable > 0) {
         let count = log.unstable;
         report.count("lost_records", count);
-        let text = format!("{name}-{index}: an open transaction hid the last {count} records");
+        let hidden = words::count(count as usize, "record", "records");
+        let text = format!("{name}-{index}: an open transaction hid the last {hidden}");
         report.note("never_uploaded", text);
     }
     // The schemas may come back later than the records, which may also be older than the validation.

@@ -16,6 +16,7 @@ use engine::tier::catalog::Catalog;
 use engine::tier::names::ObjectNames;
 use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, stream};
+use operations::words;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchRequest, FetchResponse};
@@ -159,7 +160,12 @@ pub(super) async fn find_mixed(job: Job<'_>, logs: &[(&SegmentId, &[RemoteSegmen
         }
     }
     if unverified > 0 {
-        let text = format!("{unverified} pairs of overlapping segments are not compared: {why}");
+        let pairs = words::count(
+            unverified,
+            "pair of overlapping segments is",
+            "pairs of overlapping segments are",
+        );
+        let text = format!("{pairs} not compared: {why}");
         job.report.note(UNVERIFIED, text);
     }
 }

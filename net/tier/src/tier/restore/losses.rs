@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use operations::words;
 use wire::record::backup::{BackupPartition, BackupTopic};
 
 use super::partition::Log;
@@ -59,22 +60,26 @@ pub(super) fn compare(
 ) {
     let restored = log.start.offsets();
     let kept_from = kept_from(topic, saved, log, times).unwrap_or(i64::MAX);
-    let lose = |kind: &str, is_problem: bool, offsets: Range<i64>, why: &str| {
+    // `one` and `many` end the sentence for one record and for several.
+    let lose = |kind: &str, is_problem: bool, offsets: Range<i64>, one: &str, many: &str| {
         if !offsets.is_empty() {
             let (first, count) = (offsets.start, offsets.end.saturating_sub(offsets.start));
             let last = offsets.end - 1;
             report.count("lost_records", count);
-            let text =
-                format!("{partition}: the {count} records at offsets {first} to {last} {why}");
+            let one = format!("record at offset {first} {one}");
+            let many = format!("records at offsets {first} to {last} {many}");
+            let text = format!("{partition}: the {}", words::count(count as usize, &one, &many));
             report.add(kind, is_problem, text);
         }
     };
     let lose_oldest = |kind: &str, offsets: Range<i64>| {
         let is_problem = offsets.start.max(kept_from) < offsets.end.min(saved.uploaded_end);
+        let excuse = if is_problem { "was deleted after" } else { "has expired since" };
+        let one = format!("has no segment; unless it {excuse} the backup, its objects are lost");
         let excuse = if is_problem { "were deleted after" } else { "have expired since" };
-        let why =
+        let many =
             format!("have no segment; unless they {excuse} the backup, their objects are lost");
-        lose(kind, is_problem, offsets, &why);
+        lose(kind, is_problem, offsets, &one, &many);
     };
     // A gap has its own finding, and hides what lies before it.
     if log.gaps.first().is_none_or(|gap| gap.start >= restored.start) {
@@ -89,8 +94,20 @@ pub(super) fn compare(
     match log.segments.is_empty() {
         true => lose_oldest("earlier_end", uploaded),
         // Retention deletes the oldest segments first.
-        false => lose("earlier_end", true, uploaded, "were uploaded, but this store lacks them"),
+        false => lose(
+            "earlier_end",
+            true,
+            uploaded,
+            "was uploaded, but this store lacks it",
+            "were uploaded, but this store lacks them",
+        ),
     }
     let tail = restored.end.max(saved.uploaded_end)..saved.high_watermark;
-    lose("never_uploaded", false, tail, "were only on the brokers' disks");
+    lose(
+        "never_uploaded",
+        false,
+        tail,
+        "was only on the brokers' disks",
+        "were only on the brokers' disks",
+    );
 }
