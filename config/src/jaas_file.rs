@@ -178,6 +178,9 @@ mod tests {
             assert_eq!(warns_that("rejects users"), admitted.starts_with("n1"), "{more} {sets:?}");
             let has_warned = warns_that("admits PLAIN logins");
             assert_eq!((names.as_str(), has_warned), (admitted, warns), "{more} {sets:?}");
+            let rejecting = warns_that("rejects users").then_some("CONTROLLER");
+            assert_eq!(config.listener_rejecting_users(), rejecting);
+            assert_eq!(config.listener_admitting_users(), warns.then_some("CONTROLLER"));
             // Older nodes send and expect these.
             assert!(users.values().all(|it| it.reveal() == "x"));
             let login = config.to_controllers().login.as_ref().expect("it logs in");

@@ -397,6 +397,18 @@ impl Config {
         self.inner.start.notes.warnings.iter().map(String::as_str)
     }
 
+    /// The added controller listener, if it leaves out users of the JAAS section `KafkaServer`.
+    #[must_use]
+    pub fn listener_rejecting_users(&self) -> Option<&str> {
+        self.inner.start.notes.listener_rejecting_users.as_deref()
+    }
+
+    /// The added controller listener, if it admits PLAIN logins that the inter-broker listener rejects.
+    #[must_use]
+    pub fn listener_admitting_users(&self) -> Option<&str> {
+        self.inner.start.notes.listener_admitting_users.as_deref()
+    }
+
     /// The SCRAM users with which a new cluster begins, from the variables of Bitnami's image.
     #[must_use]
     pub fn initial_users(&self) -> &[ClientLogin] {

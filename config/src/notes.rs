@@ -9,6 +9,10 @@ pub(crate) struct Notes {
     pub(crate) idle: BTreeMap<String, &'static str>,
     /// See [`crate::Config::warnings`].
     pub(crate) warnings: BTreeSet<String>,
+    /// See [`crate::Config::listener_rejecting_users`].
+    pub(crate) listener_rejecting_users: Option<String>,
+    /// See [`crate::Config::listener_admitting_users`].
+    pub(crate) listener_admitting_users: Option<String>,
     /// Possible causes, to be shown if the SASL settings turn out to be incomplete.
     pub(crate) login_hints: BTreeSet<String>,
 }

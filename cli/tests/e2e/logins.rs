@@ -198,3 +198,36 @@ fn a_user_from_bitnamis_variables_logs_in_with_a_jaas_file() {
     let error = list(&["kafka-topics", "--list"], "bitnami").expect_failure();
     assert!(error.contains("Invalid username or password"), "{error}");
 }
+
+#[test]
+fn status_warns_of_a_user_that_the_controller_listener_rejects_without_naming_it() {
+    let home = broker::home();
+    let (jaas, client) = (home.path().join("jaas"), home.path().join("client"));
+    let login = format!("{PLAIN} required username=admin password=zebra7");
+    let sections = format!(
+        "KafkaServer {{ {login} user_admin=zebra7 user_mallory=zebra8; }};\n\
+         plaintext.KafkaServer {{ {login} user_admin=zebra7; }};"
+    );
+    fs::write(&jaas, sections).expect("a writable home");
+    let sasl = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN";
+    fs::write(&client, format!("{sasl}\nsasl.jaas.config={login};")).expect("a writable home");
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", broker::free_port_pair());
+    let settings = [
+        listeners.as_str(),
+        "odradek.cluster=true",
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN",
+    ];
+    let options = format!("-Djava.security.auth.login.config={}", jaas.display());
+    let node = Broker::with_variables(home, &settings, &[("KAFKA_OPTS", options.into())]);
+    let mut command = Command::new(broker::binary());
+    command.args(["status", "--json", "--timeout", "10000", "--bootstrap-server", node.address()]);
+    command.arg("--command-config").arg(client);
+    let status = process::run(command, b"", Duration::from_secs(60)).expect_success();
+    for part in ["controller-users", "rejects users", "controller.KafkaServer"] {
+        assert!(status.contains(part), "{part}: {status}");
+    }
+    assert!(!status.contains("mallory") && !status.contains("zebra"), "{status}");
+}

@@ -35,6 +35,7 @@ impl AtStart {
                 |user: &String| user == username || of_brokers.contains_key(user) || is_super(user);
             let mut removed = logins.users.keys().filter(|user| !may_be_node(user));
             if let Some(user) = removed.next() {
+                self.notes.listener_rejecting_users = Some(name.clone());
                 self.notes.warnings.insert(format!(
                     "the listener {name} rejects users of the JAAS section KafkaServer, such as \
                      {user:?} ({} in all); if a node logs in as one, the quorum can fail at its next \
@@ -49,6 +50,7 @@ impl AtStart {
             Some(user.as_str()) != own && of_brokers.get(user) != Some(password)
         });
         if let Some((user, _)) = extra.next() {
+            self.notes.listener_admitting_users = Some(name.clone());
             self.notes.warnings.insert(format!(
                 "the listener {name} admits PLAIN logins of the JAAS section KafkaServer that {beside} \
                  rejects, such as {user:?} ({} in all), because other nodes may use them; on every \

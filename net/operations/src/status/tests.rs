@@ -117,6 +117,20 @@ fn nodes_that_ignore_the_same_settings_share_a_warning() {
 }
 
 #[test]
+fn a_controller_listener_with_other_users_is_a_warning() {
+    let mut survey = healthy();
+    facts_of(&mut survey, 2).node.listener_rejecting_users = Some("RAFT".into());
+    facts_of(&mut survey, 3).node.listener_admitting_users = Some("RAFT".into());
+    let status = judge(&survey);
+    assert!(status.is_well());
+    assert_eq!(kinds(&status), ["controller-users"; 2]);
+    for (problem, part) in status.problems.iter().zip(["node 2 rejects", "node 3 admits"]) {
+        assert!(problem.text.contains(part), "{problem:?}");
+        assert!(problem.fix.contains("raft.KafkaServer"), "{problem:?}");
+    }
+}
+
+#[test]
 fn a_broker_that_differs_is_named_with_its_settings() {
     let mut survey = cluster(4);
     add_topic(&mut survey, "orders", 2, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);

@@ -19,6 +19,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         problems.extend(failed_replicas(survey, facts));
         problems.extend(certificate(facts, now_ms));
         problems.extend(replay_cache(facts));
+        problems.extend(controller_users(facts));
     }
     problems.extend(registry(survey));
     problems.extend(older_leaders(survey));
@@ -193,6 +194,28 @@ fn replay_cache(facts: &Facts) -> Option<Problem> {
         "make odradek-replay-cache in the metadata directory writable, and restart node {id}"
     );
     Some(Level::Warning.problem("replay-cache", text, fix))
+}
+
+/// It names no user, because DESCRIBE on the cluster does not show them. The node's log names one.
+fn controller_users(facts: &Facts) -> Vec<Problem> {
+    let rejects = "rejects users of the JAAS section KafkaServer; if a node logs in as one, the \
+                   next election can fail";
+    let admits = "admits PLAIN logins that the inter-broker listener rejects";
+    let mut problems = Vec::new();
+    for (listener, effect) in [
+        (&facts.node.listener_rejecting_users, rejects),
+        (&facts.node.listener_admitting_users, admits),
+    ] {
+        let Some(name) = listener else { continue };
+        let text = format!("the listener {name} of node {} {effect}", facts.node_id);
+        let fix = format!(
+            "on every node, add a JAAS section {}.KafkaServer with only the nodes' users, and \
+             restart one node at a time",
+            name.to_ascii_lowercase()
+        );
+        problems.push(Level::Warning.problem("controller-users", text, fix));
+    }
+    problems
 }
 
 /// The version of a node that has responded.

@@ -267,6 +267,10 @@ wire! {
         ignored_settings: Vec<IgnoredSettings>,
         /// Why the Kerberos replay cache has moved to memory.
         replay_cache_failure: Option<String> [0.., tag 0] = None,
+        /// The added controller listener, if it leaves out users of the JAAS section `KafkaServer`.
+        listener_rejecting_users: Option<String> [0.., tag 1] = None,
+        /// The added controller listener, if it admits PLAIN logins that the inter-broker listener rejects.
+        listener_admitting_users: Option<String> [0.., tag 2] = None,
     }
 
     /// The certificate of a listener.

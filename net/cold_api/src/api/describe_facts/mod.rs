@@ -321,6 +321,8 @@ fn node(core: &ApiCore) -> NodeFacts {
         certificates: certificates.collect(),
         ignored_settings: ignored.collect(),
         replay_cache_failure: replay_cache_failure.map(str::to_owned),
+        listener_rejecting_users: config.listener_rejecting_users().map(str::to_owned),
+        listener_admitting_users: config.listener_admitting_users().map(str::to_owned),
     }
 }
 
