@@ -75,7 +75,11 @@ pub(crate) fn read(
         None if url.starts_with("http://") || url.starts_with("https://") => {
             KeysAt::Url { url, trusted: trusted(of_listeners, listener) }
         }
-        None => return Err(fail(format!("{URL} = {url}: neither file:///… nor http(s)://…"))),
+        // The value is not shown, because a password cannot be found in what is no URL.
+        None => {
+            let why = "neither file:///… nor http(s)://…";
+            return Err(fail(format!("{URL} of the listener {listener} is {why}")));
+        }
     };
     let audiences = match own(AUDIENCE).map(|text| value::parse(crate::Kind::List, &text)) {
         Some(Ok(Value::List(names))) => names,
@@ -171,7 +175,10 @@ mod tests {
     fn tokens_that_nobody_could_check_are_rejected_at_start() {
         let url = |url| format!("sasl.oauthbearer.jwks.endpoint.url={url}");
         assert!(load(&[]).expect_err("no keys").contains("set sasl.oauthbearer.jwks.endpoint.url"));
-        assert!(load(&[&url("ftp://a")]).expect_err("no way").contains("neither file:///"));
+        for wrong in ["ftp://me:zebra7@a", "me:zebra7@a/keys"] {
+            let error = load(&[&url(wrong)]).expect_err(wrong);
+            assert!(error.contains("neither file:///") && !error.contains("zebra7"), "{error}");
+        }
         let handler =
             "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=a.B";
         assert!(load(&[&url("file:/k"), handler]).expect_err("Java").contains("Java classes"));

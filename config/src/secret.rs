@@ -52,10 +52,32 @@ pub fn redact(text: &str) -> String {
     }
 }
 
+/// Hides the login and the query of each URL in a text.
+#[must_use]
+pub fn redact_urls(text: &str) -> String {
+    text.split(' ').map(redact_url).collect::<Vec<_>>().join(" ")
+}
+
+/// Hides the login and the query of one URL, which may be malformed.
+#[must_use]
+pub fn redact_url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let (login, rest) = match rest.rsplit_once('@') {
+        // Either the password has a `?`, or the query has an `@`.
+        Some((before, _)) if before.contains('?') => return format!("{scheme}://{HIDDEN}"),
+        Some((_, rest)) => (format!("{HIDDEN}@"), rest),
+        None => (String::new(), rest),
+    };
+    match rest.split_once('?') {
+        Some((place, _)) => format!("{scheme}://{login}{place}?{HIDDEN}"),
+        None => format!("{scheme}://{login}{rest}"),
+    }
+}
+
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {
-    let value = if is_public(key) { redact(value) } else { HIDDEN.to_owned() };
+    let value = if is_public(key) { redact(&redact_urls(value)) } else { HIDDEN.to_owned() };
     format!("{} = {value}", redact(key))
 }
 
@@ -180,6 +202,18 @@ mod tests {
             std::fs::write(&path, text).expect("writable");
             let error = Config::builder().file(&path).build().expect_err(text).to_string();
             assert!(error.contains(why) && !error.contains("zebra7"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_url_is_shown_without_its_login_and_query() {
+        let key = "sasl.oauthbearer.jwks.endpoint.url";
+        for (url, shown) in [
+            ("https://a/keys", "https://a/keys"),
+            ("https://me:zebra7@a/keys?k=zebra7 # old", "https://[hidden]@a/keys?[hidden] # old"),
+            ("https://a/keys?user=me@b&k=zebra7", "https://[hidden]"),
+        ] {
+            assert_eq!(setting(key, url), format!("{key} = {shown}"));
         }
     }
 

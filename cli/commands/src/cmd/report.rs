@@ -65,16 +65,7 @@ fn part(title: &str, lines: Vec<String>) {
 }
 
 fn without_secrets(line: &str) -> String {
-    let words = line.split(' ').map(|word| {
-        let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-        let (login, rest) = rest.rsplit_once('@').map_or((false, rest), |(_, rest)| (true, rest));
-        let login = if login { format!("{HIDDEN}@") } else { String::new() };
-        match rest.split_once('?') {
-            Some((place, _)) => format!("{scheme}://{login}{place}?{HIDDEN}"),
-            None => format!("{scheme}://{login}{rest}"),
-        }
-    });
-    printable(&secret::redact(&words.collect::<Vec<_>>().join(" ")))
+    printable(&secret::redact(&secret::redact_urls(line)))
 }
 
 fn machine(version: &str) -> Vec<String> {

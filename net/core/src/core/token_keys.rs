@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use config::client::{ClientSecurity, ClientTls};
 use config::oauth::{KeysAt, OAuth};
+use config::secret::redact_url;
 use engine::rt::Instant;
 use security::client::{Security, fetch};
 use security::oauth::{Bearer, Claims, KeySet, OAuthError, Proven};
@@ -161,7 +162,7 @@ impl TokenKeys {
                 let bytes = fs::read(path).map_err(|error| error.to_string());
                 (bytes, path.display().to_string(), changed)
             }
-            KeysAt::Url { url, .. } => (fetch(url, &self.security), without_login(url), None),
+            KeysAt::Url { url, .. } => (fetch(url, &self.security), redact_url(url), None),
         };
         let keys = bytes.and_then(|bytes| KeySet::read(&bytes));
         let seen = Seen { fetched: Some((now, keys.is_ok())), changed };
@@ -187,15 +188,6 @@ impl TokenKeys {
                 Err(format!("{place}: {why}"))
             }
         }
-    }
-}
-
-/// The URL for the log, without its `USER:PASSWORD@`.
-fn without_login(url: &str) -> String {
-    let authority = url.split('/').nth(2).unwrap_or_default();
-    match authority.rsplit_once('@') {
-        Some((_, host)) => url.replacen(authority, host, 1),
-        None => url.to_owned(),
     }
 }
 
@@ -295,10 +287,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("bound");
         thread::spawn(move || listener.incoming().take(2).for_each(drop));
-        let url = format!("http://a:hush@{address}/keys");
+        let url = format!("http://a:hush@{address}/keys?key=hush");
         let keys = TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1));
         let why = keys.expect("without keys").read(at(2)).expect_err("no response");
-        assert!(why.starts_with(&format!("http://{address}/keys: ")), "{why}");
+        assert!(why.starts_with(&format!("http://[hidden]@{address}/keys?[hidden]: ")), "{why}");
         assert!(!why.contains("hush"), "{why}");
     }
 

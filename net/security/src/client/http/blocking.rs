@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use config::secret::Secret;
+use config::secret::{Secret, redact_url};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{
@@ -236,6 +236,7 @@ fn redirected(from: &str, location: &str) -> Result<String, String> {
     let from = Url::parse(from).map_err(wrong)?;
     let to = from.join(location).map_err(wrong)?;
     if from.scheme() == "https" && to.scheme() != "https" {
+        let to = redact_url(to.as_str());
         return Err(format!("a redirect from https to {to} is not followed"));
     }
     Ok(to.into())
