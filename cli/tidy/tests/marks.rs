@@ -29,6 +29,7 @@ pub(super) fn glossary(tree: &Tree) -> Vec<Finding> {
                 "ask" | "Ask" | "asked" => "request or call",
                 "answer" | "Answer" | "answers" | "answered" => "response",
                 "refusal" | "Refusal" => "rejection",
+                "told" | "Told" => "reported, or what it is",
                 _ => continue,
             };
             let what = format!("write {word} instead of {}", token.text);
