@@ -9,7 +9,7 @@
 //! |---|---|
 //! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
 //! | a voter | loads no snapshot that has no trace of it |
-//! | the only voter | grants no vote, and stops when it learns of another leader. If its metadata has no trace of that leader, it does not start again |
+//! | the only voter | grants no vote, fetches nothing, and stops when it learns of another leader. If its metadata has no trace of that leader, it does not start again |
 //! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
 
 use engine::batch::header::BatchHeader;
@@ -127,6 +127,13 @@ impl Quorum {
         self.is_only_voter() && self.voters.last().is_some_and(|(at, _)| at < self.committed())
     }
 
+    /// Whether every other leader has another history, because this node decides alone and wrote the end of its
+    /// log itself. This needs no comparison of batches, which is impossible if the leader has only a snapshot.
+    #[must_use]
+    pub fn rejects_other_leaders(&self) -> bool {
+        self.decides_alone() && self.led_epoch == Some(self.last_epoch) && !self.was_recovered()
+    }
+
     /// Whether a request shows that a majority of other voters has elected a leader, and expects a voter
     /// here, although this node decides alone. This node's history is then the wrong one.
     #[must_use]
@@ -149,8 +156,9 @@ impl Quorum {
     pub fn unknown_leader(&self, request: &Request, image: &Image) -> Option<BrokerId> {
         let &Request::BeginEpoch { leader, epoch, .. } = request else { return None };
         // A follower may still be fetching the records that name its leader.
+        let is_fetching = matches!(self.state, State::Follower(_)) && !self.rejects_other_leaders();
         let is_unknown = self.decides_alone()
-            && !matches!(self.state, State::Follower(_))
+            && !is_fetching
             && leader != self.config.node
             && is_unknown_node(image, leader)
             && ElectionState::recoveries(epoch.0) >= ElectionState::recoveries(self.epoch);

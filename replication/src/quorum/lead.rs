@@ -50,6 +50,7 @@ impl Quorum {
             _ => vec![self.config.node],
         };
         let at = self.log_end;
+        self.led_epoch = Some(self.epoch);
         self.elections_lost = 0;
         self.timers.clear();
         self.state = State::Leader(Leadership {

@@ -147,6 +147,8 @@ pub struct Quorum {
     blank: Option<Blank>,
     /// The leader for which this only voter stops. Every later `quorum-state` names it.
     superseded_by: Option<BrokerId>,
+    /// The last epoch that this process has led.
+    led_epoch: Option<i32>,
 }
 
 /// This node's role in the current epoch.

@@ -182,6 +182,7 @@ impl Quorum {
             nobody: VoterSet::default(),
             blank,
             superseded_by: None,
+            led_epoch: None,
         })
     }
 

@@ -568,6 +568,9 @@ impl Follower {
             code => return Err(rejected(code)),
         }
         self.doubts = false;
+        if replica.quorum.borrow().rejects_other_leaders() {
+            return Err(replica.other_history(endpoint));
+        }
         if let Some(own) = own {
             self.compared = replica.compare(endpoint, epoch, &own, &part).await?.then_some(epoch);
             return Ok(Round::News);

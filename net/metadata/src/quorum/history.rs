@@ -161,7 +161,11 @@ impl MetadataReplica {
         };
         let Some(leader) = known.leader else { return };
         if decides_alone {
-            self.yield_to(leader);
+            // The leader's own request may arrive only after this node has stopped.
+            let request = Request::BeginEpoch { leader, epoch: known.epoch, receiver: None };
+            if !self.yields(&request).await {
+                self.yield_to(leader);
+            }
         }
         self.note(Event::LeaderGone { leader, epoch: known.epoch }).await;
     }

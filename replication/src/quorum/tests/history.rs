@@ -100,6 +100,21 @@ fn the_only_voter_yields_to_a_leader_that_is_not_outdated() {
 }
 
 #[test]
+fn the_only_voter_fetches_from_another_leader_only_after_a_recovery() {
+    let recovered = ElectionState::after_recovery(1).expect("epochs are left").epoch;
+    for (mut quorum, epoch, rejects) in
+        [(alone(), 9, true), (alone(), recovered, false), (restarted(), 9, false)]
+    {
+        // It finds the leader through `--join`, before the leader's request arrives.
+        follow(&mut quorum, epoch);
+        assert_eq!(quorum.rejects_other_leaders(), rejects, "epoch {epoch}");
+        let request =
+            Request::BeginEpoch { leader: BrokerId(2), epoch: LeaderEpoch(epoch), receiver: None };
+        assert_eq!(quorum.unknown_leader(&request, &Image::default()).is_some(), rejects);
+    }
+}
+
+#[test]
 fn only_a_leader_that_the_metadata_lacks_supersedes_the_only_voter() {
     let (own, other) = (BrokerId(1), BrokerId(2));
     let receiver = Some(ReplicaKey { id: own, directory: Uuid::ZERO });
