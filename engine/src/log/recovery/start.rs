@@ -40,7 +40,10 @@ impl Recovery<'_> {
                 false => self.start_at_snapshot(segments, listing, first, segment.base).await,
             };
         }
-        if let Some(reason) = self.bad_epochs.clone().filter(|it| it.contains("newer release")) {
+        // If Odradek used the directory last, an unknown version means damage and not a newer Kafka.
+        if let Some(reason) = self.bad_epochs.clone().filter(|it| it.contains("newer release"))
+            && !self.spec.dir.is_ours()
+        {
             return Err(OpenError::Unreadable { path: self.spec.path.join(EPOCHS_FILE), reason });
         }
         let whole_below = match self.spec.had_clean_shutdown {

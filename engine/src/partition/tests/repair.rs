@@ -556,16 +556,18 @@ fn retention_keeps_a_lost_segment_for_its_repair() {
 
 #[test]
 fn a_damaged_file_of_leader_epochs_is_rebuilt() {
-    let (world, node, _) = filled(config, true);
-    on(&world, node, async |rt| {
-        rt.write_file(&partition_dir().join("leader-epoch-checkpoint"), b"0\n1\n0 x")
-            .await
-            .unwrap();
-        let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
-        rt.remove_file(&checkpoint).await.expect("there");
-        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
-        assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
-    });
+    // The file has no checksum, so a flipped bit can also give it another version.
+    for text in ["0\n1\n0 x", "8\n1\n0 0\n"] {
+        let (world, node, _) = filled(config, true);
+        on(&world, node, async move |rt| {
+            let path = partition_dir().join("leader-epoch-checkpoint");
+            rt.write_file(&path, text.as_bytes()).await.expect("written");
+            let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+            rt.remove_file(&checkpoint).await.expect("there");
+            let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+            assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
+        });
+    }
 }
 
 #[test]
