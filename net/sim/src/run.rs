@@ -435,14 +435,19 @@ impl Run {
         }
         let (path, len) = self.rng.pick(&files).clone();
         let (at, bit) = (self.rng.below(len), self.rng.below(8) as u8);
-        self.scene.say(|| format!("bit {bit} of byte {at} of {} turns", path.display()));
-        // The file may be deleted at any time.
-        let turn = |world: &World| drop(world.flip_bit(node, &path, at, bit));
-        turn(&self.world);
+        self.scene.say(|| format!("bit {bit} of byte {at} of {} flips", path.display()));
+        // The file may be deleted at any time, and compaction may give its name to another.
+        let inode = self.world.inode(node, &path);
+        let flip = |world: &World| {
+            if world.inode(node, &path) == inode {
+                drop(world.flip_bit(node, &path, at, bit));
+            }
+        };
+        flip(&self.world);
         let scene = Rc::clone(&self.scene);
         let until = scene.operations.get() + 30;
         self.drive(|| scene.operations.get() >= until || scene.busy.get() == 0);
-        turn(&self.world);
+        flip(&self.world);
         self.bounce_somehow();
     }
 

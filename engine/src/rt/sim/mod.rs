@@ -454,6 +454,12 @@ impl World {
         self.disks(node).corrupt(path, pos, |byte| byte ^ (1 << (bit & 7)))
     }
 
+    /// The inode number of a file, which no later file gets.
+    #[must_use]
+    pub fn inode(&self, node: NodeId, path: &Path) -> Option<u64> {
+        self.disks(node).inode(path)
+    }
+
     /// Writes and length changes that a power cut could undo now, over all of the node's files.
     #[must_use]
     pub fn unsynced(&self, node: NodeId) -> usize {

@@ -27,10 +27,10 @@ impl Client {
             for node in 0..self.scene.addrs.len() {
                 responses.push(self.all_leads(node).await);
             }
-            let Some(trouble) = self.trouble(&responses) else { break };
+            let Some(violation) = self.violation(&responses) else { break };
             if self.scene.now() > deadline {
-                let invariant = if trouble.contains("say") { "images" } else { "alive" };
-                return self.scene.violate(invariant, trouble);
+                let invariant = if violation.contains("say") { "images" } else { "alive" };
+                return self.scene.violate(invariant, violation);
             }
             // Poll less and less often: a cluster that is not back at once is waiting for a timeout
             // of seconds.
@@ -43,9 +43,9 @@ impl Client {
     }
 
     /// Says why the cluster has not converged yet, or `None` if it has.
-    fn trouble(&self, responses: &[Option<Vec<Lead>>]) -> Option<String> {
+    fn violation(&self, responses: &[Option<Vec<Lead>>]) -> Option<String> {
         for (id, response) in (1..).zip(responses) {
-            let Some(leads) = response else { return Some(format!("node {id} does not answer")) };
+            let Some(leads) = response else { return Some(format!("node {id} does not respond")) };
             let lacks = |lead: &&Lead| lead.leader < 0 || lead.in_sync.len() < lead.replicas.len();
             if let Some(lead) = leads.iter().find(lacks) {
                 return Some(format!("node {id}: not all replicas are back: {lead:?}"));

@@ -135,6 +135,10 @@ impl Fs {
         Ok(())
     }
 
+    pub(super) fn inode(&self, path: &Path) -> Option<Ino> {
+        self.names.get(path).ok()
+    }
+
     /// Counts an operation that ends now, successfully or not.
     pub(super) fn count(&mut self, op: DiskOp) {
         *self.ended.entry(op).or_default() += 1;

@@ -144,6 +144,10 @@ impl Disks {
         self.0.borrow_mut().corrupt(path, pos, change)
     }
 
+    pub(super) fn inode(&self, path: &Path) -> Option<u64> {
+        self.0.borrow().inode(path)
+    }
+
     pub(super) fn crash(&self, kind: Crash, rng: &mut Rng) {
         self.0.borrow_mut().crash(kind, rng);
     }
