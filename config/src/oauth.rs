@@ -75,7 +75,7 @@ pub(crate) fn read(
         None if url.starts_with("http://") || url.starts_with("https://") => {
             KeysAt::Url { url, trusted: trusted(of_listeners, listener) }
         }
-        // The value is not shown, because a password cannot be found in what is no URL.
+        // The error omits the value, because we cannot redact a password in a malformed URL.
         None => {
             let why = "neither file:///… nor http(s)://…";
             return Err(fail(format!("{URL} of the listener {listener} is {why}")));

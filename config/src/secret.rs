@@ -77,7 +77,11 @@ pub fn redact_url(url: &str) -> String {
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {
-    let value = if is_public(key) { redact(&redact_urls(value)) } else { HIDDEN.to_owned() };
+    // `redact_urls` recognizes a URL only by its scheme.
+    let may_have_login =
+        key.ends_with(".url") && !value.contains("://") && value.contains(['@', '?']);
+    let is_shown = is_public(key) && !may_have_login;
+    let value = if is_shown { redact(&redact_urls(value)) } else { HIDDEN.to_owned() };
     format!("{} = {value}", redact(key))
 }
 
@@ -212,6 +216,7 @@ mod tests {
             ("https://a/keys", "https://a/keys"),
             ("https://me:zebra7@a/keys?k=zebra7 # old", "https://[hidden]@a/keys?[hidden] # old"),
             ("https://a/keys?user=me@b&k=zebra7", "https://[hidden]"),
+            ("https:/me:zebra7@a/keys", "[hidden]"),
         ] {
             assert_eq!(setting(key, url), format!("{key} = {shown}"));
         }
