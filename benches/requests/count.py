@@ -172,7 +172,8 @@ def main() -> None:
     parser.add_argument("binary", type=Path, help="a release build of odradek, with its symbols")
     parser.add_argument("--load", action="append", choices=LOADS, help="only this load; may be repeated")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keep callgrind's profiles as DIR/LOAD.BROKER")
-    parser.add_argument("--data", default="/var/tmp", metavar="DIR", help="a directory on a disk [%(default)s]")
+    # On a disk, the device's latency decides how often a core sleeps, and so changes its system calls.
+    parser.add_argument("--data", default="/dev/shm", metavar="DIR", help="holds the brokers' data [%(default)s]")
     parser.add_argument("--port", type=int, help="the first port to listen on [any free ports]")
     args = parser.parse_args()
     ports = itertools.count(args.port) if args.port else free_ports()

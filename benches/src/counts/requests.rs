@@ -7,20 +7,18 @@ use std::process::Command;
 use super::weight::output;
 use super::{Comparison, Counts, compare};
 
-/// Runs all loads against `binary`, and returns each `LOAD/COUNT` for 100 requests. The brokers' data
-/// lies in `profiles` while they run.
+/// Runs all loads against `binary`, and returns each `LOAD/COUNT` for 100 requests.
 ///
 /// # Errors
 /// If a program is missing or a load fails.
 pub fn count_requests(binary: &Path, profiles: &Path) -> io::Result<Counts> {
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/requests/count.py"));
-    let table =
-        output(script.arg(binary).arg("--profiles").arg(profiles).arg("--data").arg(profiles))?;
+    let table = output(script.arg(binary).arg("--profiles").arg(profiles))?;
     parse(&table).ok_or_else(|| io::Error::other(format!("not a table of counts:\n{table}")))
 }
 
-/// Compares two results of [`count_requests`]. They vary with the moments at which the disk completes
-/// writes, most of all outside the tasks.
+/// Compares two results of [`count_requests`]. They vary with the moments at which writes
+/// complete, most of all outside the tasks.
 #[must_use]
 pub fn compare_requests(committed: &Counts, counted: &Counts) -> Vec<Comparison> {
     let mut comparisons = compare(committed, counted);
