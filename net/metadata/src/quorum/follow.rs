@@ -244,7 +244,8 @@ async fn run(replica: Rc<MetadataReplica>) {
             _ => {}
         }
         let replica = &follower.replica;
-        if replica.follower_state.ended.get() {
+        // If this node has yielded, the error would advise emptying the wrong node.
+        if replica.follower_state.ended.get() || replica.follower_state.has_yielded.get() {
             return;
         }
         if outcome == Ok(Round::News) {

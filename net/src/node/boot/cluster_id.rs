@@ -17,7 +17,7 @@ use crate::core::certificates::Outgoing;
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
 use crate::peer::{Endpoint, Peers};
-use crate::quorum::{NO_FIRST_VOTERS, SECOND_HISTORY};
+use crate::quorum::NO_FIRST_VOTERS;
 
 /// Requests the cluster id from any of the configured controllers. A voter tries only briefly,
 /// because the cluster may not exist until it starts.
@@ -105,7 +105,9 @@ pub(super) async fn reject_second_leader(
     join_all(probes).await.into_iter().flatten().next().map_or(Ok(()), |active| {
         Err(BootError::Mismatch(format!(
             "this node is the only voter by its own metadata, but its cluster, {cluster_id}, has an \
-             active controller at {active}; {SECOND_HISTORY}"
+             active controller at {active}; so one of the two has started on a copy, a backup or an \
+             emptied disk. Stop that one, empty its log directories, which deletes what clients wrote \
+             to it since, and start it with --join"
         )))
     })
 }
