@@ -8,7 +8,7 @@
 //! | who | does what |
 //! |---|---|
 //! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
-//! | a voter | loads no snapshot that has no trace of it |
+//! | a voter | loads no snapshot that has no trace of it, or that has another registration of it and lacks most of its voters |
 //! | the only voter | grants no vote, fetches nothing, and stops when it learns of another leader. If its metadata has no trace of that leader, it does not start again |
 //! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
 
@@ -16,7 +16,8 @@ use engine::batch::header::BatchHeader;
 use engine::ids::{BrokerId, Offset};
 
 use super::snapshot::Snapshot;
-use super::{Effect, ElectionState, Quorum, Request, State};
+use super::voters::voter_set;
+use super::{Effect, ElectionState, Quorum, ReplicaKey, Request, State};
 use crate::controller::notes::Note;
 use crate::image::Image;
 use crate::record::ControlRecord;
@@ -120,6 +121,24 @@ impl Quorum {
         has_voted && lacks_vote && !has_trace_of(image, id) && !self.was_recovered()
     }
 
+    /// Whether this voter has formed its quorum with other nodes than a leader's snapshot knows: most of its
+    /// voters have another directory there, or no trace. Replaced disks explain that too, so it is no proof.
+    #[must_use]
+    pub fn has_other_quorum_than(&self, snapshot: &Snapshot) -> bool {
+        let theirs = snapshot.voters.iter().find_map(|record| match record {
+            ControlRecord::KRaftVoters(record) => Some(voter_set(record)),
+            _ => None,
+        });
+        let Some(theirs) = theirs else { return false };
+        let own = &self.voters().voters;
+        let foreign = own.iter().filter(|&(&id, voter)| match theirs.voters.contains_key(&id) {
+            true => !theirs.has(ReplicaKey { id, directory: voter.directory }),
+            false => !has_trace_of(&snapshot.image, id),
+        });
+        // Half is enough, because in a quorum of two this node is the other half.
+        self.is_voter() && 2 * foreign.count() >= own.len() && !self.was_recovered()
+    }
+
     /// Whether a committed voter set has only this node. No other node can then be elected in the
     /// same history.
     #[must_use]
@@ -131,7 +150,7 @@ impl Quorum {
     /// log itself. This needs no comparison of batches, which is impossible if the leader has only a snapshot.
     #[must_use]
     pub fn rejects_other_leaders(&self) -> bool {
-        self.decides_alone() && self.led_epoch == Some(self.last_epoch) && !self.was_recovered()
+        self.decides_alone() && self.led_epoch == Some(self.last_epoch)
     }
 
     /// Whether a request shows that a majority of other voters has elected a leader, and expects a voter

@@ -41,7 +41,7 @@ impl MetadataReplica {
             true => FollowError::Damaged(error.to_string()),
             false => defect(error),
         })?;
-        if self.quorum.borrow().is_contradicted_by(&snapshot) {
+        if self.is_of_other_history(&snapshot) {
             return Err(self.other_history(channel.endpoint()));
         }
         self.log.prepare_cut(id.end).await.map_err(FollowError::Defect)?;

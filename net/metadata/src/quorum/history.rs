@@ -8,9 +8,12 @@ use engine::batch::header::{BatchHeader, BatchView};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::EpochEnd;
 use engine::partition::{ReadBound, ReadSpec};
+use replication::image::Image;
+use replication::quorum::snapshot::Snapshot;
 use replication::quorum::{Event, Probed, Request, Truncation};
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::PartitionData;
+use wire::primitives::Uuid;
 
 use super::follow::{FollowError, defect};
 use super::{MetadataReplica, monotonic};
@@ -95,6 +98,16 @@ impl MetadataReplica {
                 .await?;
         }
         Ok(false)
+    }
+
+    /// Whether a leader's snapshot must not replace this node's log. The broker would keep its partitions, whose
+    /// leader epochs can stand for other records there.
+    pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> bool {
+        let (id, quorum) = (self.core.node.id, self.quorum.borrow());
+        let own = [self.replayed_incarnation, self.committed(|it| incarnation(it.image(), id))];
+        // A node that was only offline knows its last registration.
+        let is_copy = incarnation(&snapshot.image, id).is_some_and(|it| !own.contains(&Some(it)));
+        quorum.is_contradicted_by(snapshot) || is_copy && quorum.has_other_quorum_than(snapshot)
     }
 
     /// Decides about a leader that has none of this node's records from `end` on. Returns whether they must
@@ -244,8 +257,13 @@ impl MetadataReplica {
     }
 }
 
+/// The incarnation id of a broker's last registration.
+pub(super) fn incarnation(image: &Image, id: BrokerId) -> Option<Uuid> {
+    image.brokers().get(id).map(|it| it.incarnation)
+}
+
 /// The cause and the remedy for a node that would be a second active controller of its cluster.
-pub const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Empty \
+pub(crate) const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Empty \
     its log directories, which deletes what clients wrote to it since, and start it with --join";
 /// A voter that has missed its own removal stands for election too, but follows this node within this time.
 const DISPUTE_MIN: Duration = Duration::from_secs(3);

@@ -56,6 +56,7 @@ use replication::quorum::{
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 use wire::plant::Plant;
+use wire::primitives::Uuid;
 
 use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
@@ -64,7 +65,7 @@ use self::contact::Contact;
 pub use self::contact::NO_FIRST_VOTERS;
 pub(crate) use self::files::{BlankMark, MetaFiles};
 use self::follow::FollowerState;
-pub use self::history::SECOND_HISTORY;
+pub(crate) use self::history::SECOND_HISTORY;
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
 pub(crate) use self::open::classify;
@@ -108,6 +109,8 @@ pub struct MetadataReplica {
     clock: Clock,
     /// This node's state as a follower.
     follower_state: FollowerState,
+    /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
+    replayed_incarnation: Option<Uuid>,
     contact: Contact,
     sending: InFlight,
     /// Whether the marker file that keeps this voter from voting is on disk.
@@ -146,6 +149,7 @@ impl MetadataReplica {
         );
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
         let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
+        let replayed_incarnation = history::incarnation(replayed.loader.image(), core.node.id);
         core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
         let voters = static_voters(&core.node.config, replayed.end());
         if replayed.quorum.election.is_none() && !voters.is_empty() {
@@ -184,6 +188,7 @@ impl MetadataReplica {
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
             follower_state: FollowerState::default(),
+            replayed_incarnation,
             contact: Contact::default(),
             sending: InFlight::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),

@@ -175,6 +175,51 @@ fn the_majority_keeps_its_metadata_when_the_first_node_returns_on_a_backup() {
 }
 
 #[test]
+fn a_backup_that_has_gained_voters_of_its_own_loads_no_snapshot_of_the_cluster() {
+    let mut machines = Machines::cluster(1, 1);
+    let (backup, join) = (machines.back_up(0), machines.join(0));
+    machines.boot(0, &[CLUSTER]);
+    let member = [&join, SNAPSHOTS[0], SNAPSHOTS[1]];
+    (1..3).for_each(|machine| machines.boot(machine, &member));
+    machines.until_voters(&[1, 2, 3]);
+    machines.world.run_for(3 * ALONE[1]);
+
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.restore(0, &backup);
+    machines.boot(0, &[CLUSTER]);
+    (1..3).for_each(|machine| machines.replace_disk(machine, &[&join]));
+    machines.until_voters(&[1, 2, 3]);
+
+    (0..3).for_each(|machine| machines.kill(machine));
+    machines.disks = [0; MACHINES];
+    (1..3).for_each(|machine| machines.boot(machine, &member));
+    machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
+    let brief = "initial.broker.registration.timeout.ms=30000";
+    let (_, why) = machines.rejection(0, &[CLUSTER, brief]);
+    assert!(why.contains("lacks metadata that this node has committed"), "{why}");
+}
+
+#[test]
+fn a_backup_of_the_only_voter_does_not_join_with_its_partitions_alone() {
+    let machines = Machines::cluster(1, 1);
+    machines.create(0, "orders");
+    let backup = machines.back_up(0);
+    machines.boot(0, &[CLUSTER]);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.restore(0, &backup);
+    let rt = machines.on_disk(0);
+    machines.run(async move { rt.remove_dir_all(Path::new(LOG)).await }).expect("removed");
+    let (code, why) = machines.rejection(0, &[&machines.join(1)]);
+    assert!(code == ExitCode::Data && why.contains("may have other records"), "{why}");
+
+    let (rt, end) = (machines.on_disk(0), Path::new("/disk0/odradek-metadata-end"));
+    machines.run(async move { rt.remove_file(end).await }).expect("removed");
+    machines.boot(0, &[&machines.join(1)]);
+    machines.until("the error's remedy works", || has_topic(0, "orders"));
+}
+
+#[test]
 fn an_emptied_founder_without_a_vote_stops_in_any_epoch_and_starts_only_after_a_recovery() {
     // Each start is an epoch, so the founder's is behind the cluster's, or ahead.
     for starts in [1, 6] {

@@ -100,10 +100,10 @@ fn the_only_voter_yields_to_a_leader_that_is_not_outdated() {
 }
 
 #[test]
-fn the_only_voter_fetches_from_another_leader_only_after_a_recovery() {
+fn the_only_voter_fetches_from_no_other_leader() {
     let recovered = ElectionState::after_recovery(1).expect("epochs are left").epoch;
     for (mut quorum, epoch, rejects) in
-        [(alone(), 9, true), (alone(), recovered, false), (restarted(), 9, false)]
+        [(alone(), 9, true), (alone(), recovered, true), (restarted(), 9, false)]
     {
         // It finds the leader through `--join`, before the leader's request arrives.
         follow(&mut quorum, epoch);
