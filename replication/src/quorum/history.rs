@@ -136,7 +136,7 @@ impl Quorum {
             false => !has_trace_of(&snapshot.image, id),
         });
         // Half is enough, because in a quorum of two this node is the other half.
-        self.is_voter() && 2 * foreign.count() >= own.len() && !self.was_recovered()
+        self.is_voter() && 2 * foreign.count() >= own.len()
     }
 
     /// Whether a committed voter set has only this node. No other node can then be elected in the

@@ -128,7 +128,7 @@ fn reject_own_records(
     found.reject_orphans().map_err(|_| {
         BootError::Mismatch(format!(
             "{} is gone, and this node was its only voter, so its partitions may have other records \
-             than the cluster that it would join; restore that directory, or empty the log \
+             than the cluster that it would join; put that directory back, or empty the log \
              directories. If this node never ran on a copy or a backup, remove {} to keep the partitions",
             files.dir.display(),
             synced_end.path.display()

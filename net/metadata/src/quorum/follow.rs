@@ -56,6 +56,8 @@ pub(super) struct FollowerState {
     pub(super) foreign: Foreign,
     /// Whether this node is stopping, because its cluster has an active controller with another history.
     pub(super) has_yielded: Cell<bool>,
+    /// The leader that has another history, until a fetch succeeds.
+    pub(super) rejected: Cell<Option<Known>>,
     /// The end offset of the last snapshot that was fetched.
     pub(super) snapshot_end: Cell<Option<Offset>>,
     pub(super) dispute: Cell<Option<Dispute>>,
@@ -90,9 +92,10 @@ pub(super) enum FollowError {
     /// The leader lacks committed records, so it is not followed.
     #[error(
         "the controller at {endpoint} lacks metadata that this node has committed below offset \
-         {committed}, so it is not followed. If it has started on an empty or restored disk, stop \
-         it, empty its log directories, and let it join again. To keep its metadata and give up \
-         this node's, stop it and run `odradek quorum recover` there"
+         {committed}, so it is not followed. One of the two has started on an empty or restored \
+         disk, or has joined such a node: stop that one, empty its log directories, and let it join \
+         again. Only if that controller was restored and is all that is left of the quorum, stop it \
+         and run `odradek quorum recover` there"
     )]
     OtherHistory { endpoint: Endpoint, committed: Offset },
     /// The response was damaged. None of it was kept, so this node can continue with the next
@@ -258,6 +261,7 @@ async fn run(replica: Rc<MetadataReplica>) {
         }
         match outcome {
             Ok(_) => {
+                replica.follower_state.rejected.set(None);
                 if !std::mem::take(&mut logged).is_empty() {
                     logging::info!("fetching the metadata log works again");
                 }
@@ -305,7 +309,9 @@ impl MetadataReplica {
     /// The replica id in this node's Fetch requests: -1 while the leader must not count this node towards a
     /// majority.
     pub(super) fn fetches_as(&self) -> i32 {
-        if self.quorum.borrow().may_be_counted() { self.core.node.id.0 } else { -1 }
+        let quorum = self.quorum.borrow();
+        let is_rejected = self.follower_state.rejected.get() == Some(quorum.known());
+        if quorum.may_be_counted() && !is_rejected { self.core.node.id.0 } else { -1 }
     }
 
     /// Whether this node still follows that leader.

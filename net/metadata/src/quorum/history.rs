@@ -173,6 +173,7 @@ impl MetadataReplica {
             (quorum.known(), quorum.decides_alone())
         };
         let Some(leader) = known.leader else { return };
+        self.follower_state.rejected.set(Some(known));
         if decides_alone {
             // The leader's own request may arrive only after this node has stopped.
             let request = Request::BeginEpoch { leader, epoch: known.epoch, receiver: None };

@@ -37,6 +37,7 @@ impl Roles {
         let roles = core.node.config.roles();
         let mut terms = match roles.controller {
             true => Some(Terms::new(&core.controller, &replica, dirs, incarnation).await?),
+            false if replica.is_alone() => return Err(BootError::Mismatch(NO_ROLE.to_owned())),
             false => None,
         };
         let mut first = None;
@@ -62,7 +63,10 @@ impl Roles {
             return Ok(Self { replica, broker });
         }
         if first.is_none() {
-            replica.catch_up().await?;
+            match select(pin!(replica.catch_up()), pin!(replica.failed())).await {
+                Either::Left((outcome, _)) => outcome?,
+                Either::Right((why, _)) => return Err(why),
+            }
         }
         if !roles.controller {
             reject_duplicate(core, dirs, &replica).await?;
@@ -100,3 +104,6 @@ async fn reject_duplicate(
     };
     starting.check_address(&Endpoint { host: known.host.to_string(), port: known.port }).await
 }
+
+const NO_ROLE: &str = "this node is the only voter by its own metadata, but process.roles lacks \
+    controller; add that role. If its disk is a copy or a backup, empty its log directories instead";

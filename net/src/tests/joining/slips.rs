@@ -197,6 +197,9 @@ fn a_backup_that_has_gained_voters_of_its_own_loads_no_snapshot_of_the_cluster()
     let brief = "initial.broker.registration.timeout.ms=30000";
     let (_, why) = machines.rejection(0, &[CLUSTER, brief]);
     assert!(why.contains("lacks metadata that this node has committed"), "{why}");
+    let last_fetch_ms = quorum().expect("a leader").voters[0].last_fetch_ms.unwrap_or(0);
+    let silent_ms = machines.on_disk(1).wall_ms() - last_fetch_ms;
+    assert!(silent_ms > 10_000, "the leader counted on it {silent_ms} ms ago");
 }
 
 #[test]
@@ -207,6 +210,10 @@ fn a_backup_of_the_only_voter_does_not_join_with_its_partitions_alone() {
     machines.boot(0, &[CLUSTER]);
     (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
     machines.until_voters(&[1, 2, 3]);
+    machines.restore(0, &backup);
+    let (code, why) = machines.rejection(0, &[&machines.join(1), "process.roles=broker"]);
+    assert!(code == ExitCode::Data && why.contains("process.roles lacks"), "{why}");
+
     machines.restore(0, &backup);
     let rt = machines.on_disk(0);
     machines.run(async move { rt.remove_dir_all(Path::new(LOG)).await }).expect("removed");
