@@ -33,6 +33,9 @@ pub enum QuorumCommand {
     /// Make a stopped controller the only voter, after a majority of the voters is permanently
     /// lost.
     #[command(after_help = "\
+Run odradek status on the other nodes first. If they have an active controller, do not recover: that would
+replace their metadata with this node's.
+
 Changes that only the lost controllers had are lost with them: topics, partitions' leaders, settings,
 permissions. Where others had some, they must not come back with their old metadata: delete
 __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they start. Then add

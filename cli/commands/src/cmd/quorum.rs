@@ -47,7 +47,7 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
                 others_are_lost,
                 "nothing was changed: recovery loses the metadata that only other controllers \
                  have. If they are permanently lost, confirm with --others-are-lost; if not, \
-                 start a majority of them"
+                 start a majority of them. Do not recover while other nodes have an active controller"
             );
             let Recovered { node, end, file, set_aside } = recover::run(&data)?;
             for kept in set_aside {
@@ -56,8 +56,8 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
             println!(
                 "Controller {node} is the only voter from its next start on, with the metadata up to offset {end}.\n\
                  Delete __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they \
-                 start again, and empty any other node that has run on a copy or a backup. \
-                 The new voter set is in {}.\n\
+                 start again, and empty any other node that has elected itself on a copy or a backup, or has \
+                 joined such a node. The new voter set is in {}.\n\
                  Topics have the configs of that offset again, and a shorter retention deletes records. Start the \
                  brokers with --set log.retention.ms=-1 --set log.retention.bytes=-1 until you have checked them.",
                 file.display()

@@ -24,7 +24,8 @@ impl MetadataReplica {
             leader: quorum.leader().map_or(-1, |id| id.0),
             epoch: quorum.epoch().0,
             directory: quorum.directory(),
-            is_barred: quorum.is_blank(),
+            // A voter with another history cannot help its leader to commit either.
+            is_barred: quorum.is_blank() || self.follower_state.rejected.get().is_some(),
             disputed_by: self.disputed_by().map_or(-1, |id| id.0),
             log_failure: self.log_failure(),
             ..QuorumFacts::default()

@@ -56,7 +56,7 @@ pub(super) struct FollowerState {
     pub(super) foreign: Foreign,
     /// Whether this node is stopping, because its cluster has an active controller with another history.
     pub(super) has_yielded: Cell<bool>,
-    /// The leader that has another history, until a fetch succeeds.
+    /// The leader that has another history, until a fetch succeeds or this node leads.
     pub(super) rejected: Cell<Option<Known>>,
     /// The end offset of the last snapshot that was fetched.
     pub(super) snapshot_end: Cell<Option<Offset>>,

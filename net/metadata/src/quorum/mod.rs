@@ -481,6 +481,9 @@ impl MetadataReplica {
         if self.leads.get().is_some() {
             self.follower_state.led_until.set(Some(monotonic(&self.core)));
         }
+        if epoch.is_some() {
+            self.follower_state.rejected.set(None);
+        }
         self.leads.set(epoch);
         self.note_committed();
         if epoch.is_none() {

@@ -106,4 +106,5 @@ async fn reject_duplicate(
 }
 
 const NO_ROLE: &str = "this node is the only voter by its own metadata, but process.roles lacks \
-    controller; add that role. If its disk is a copy or a backup, empty its log directories instead";
+    controller. If its disk is a copy or a backup, empty its log directories. If it has left the quorum, \
+    move __cluster_metadata-0 away. Otherwise add that role";
