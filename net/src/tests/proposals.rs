@@ -331,9 +331,9 @@ fn a_partition_that_cannot_be_opened_can_be_deleted() {
     assert!(node.stop().iter().all(Result::is_ok));
     node.on_node(|rt| async move {
         let epochs = Path::new("/data/t-0/leader-epoch-checkpoint");
-        // Write a newer file version, and remove the checkpoints that would reveal it as damage to
-        // repair.
+        // Write a newer file version, and remove our own files, which would reveal it as damage to repair.
         rt.write_file(epochs, b"1\n0\n").await.expect("written");
+        rt.remove_file(Path::new("/data/odradek.state")).await.expect("removed");
         for core in 0..2 {
             let checkpoint = format!("/data/odradek-core-{core}.checkpoint");
             let _ = rt.remove_file(Path::new(&checkpoint)).await;
