@@ -68,6 +68,14 @@ pub(super) struct FollowerState {
     begun: Cell<bool>,
     /// Whether fetching has stopped for good.
     pub(super) ended: Cell<bool>,
+    /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
+    pub(super) replayed_incarnation: Option<Uuid>,
+}
+
+impl FollowerState {
+    pub(super) fn new(replayed_incarnation: Option<Uuid>) -> Self {
+        Self { replayed_incarnation, ..Self::default() }
+    }
 }
 
 /// Why fetching the metadata log failed.
@@ -552,10 +560,7 @@ impl Follower {
             self.report(Event::Learned(Known { epoch, leader })).await?;
         }
         let code = ErrorCode(part.error_code);
-        let (now, follows) = {
-            let quorum = replica.quorum.borrow();
-            (quorum.epoch(), quorum.leader())
-        };
+        let Known { epoch: now, leader: follows } = replica.quorum.borrow().known();
         match code {
             ErrorCode::NONE if now == epoch && follows.is_some() => {}
             // The response names a new leader or epoch, so fetch from there next.

@@ -104,7 +104,8 @@ impl MetadataReplica {
     /// leader epochs can stand for other records there.
     pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> bool {
         let (id, quorum) = (self.core.node.id, self.quorum.borrow());
-        let own = [self.replayed_incarnation, self.committed(|it| incarnation(it.image(), id))];
+        let applied = self.committed(|it| incarnation(it.image(), id));
+        let own = [self.follower_state.replayed_incarnation, applied];
         // A node that was only offline knows its last registration.
         let is_copy = incarnation(&snapshot.image, id).is_some_and(|it| !own.contains(&Some(it)));
         quorum.is_contradicted_by(snapshot) || is_copy && quorum.has_other_quorum_than(snapshot)

@@ -56,7 +56,6 @@ use replication::quorum::{
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 use wire::plant::Plant;
-use wire::primitives::Uuid;
 
 use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
@@ -109,8 +108,6 @@ pub struct MetadataReplica {
     clock: Clock,
     /// This node's state as a follower.
     follower_state: FollowerState,
-    /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
-    replayed_incarnation: Option<Uuid>,
     contact: Contact,
     sending: InFlight,
     /// Whether the marker file that keeps this voter from voting is on disk.
@@ -149,7 +146,7 @@ impl MetadataReplica {
         );
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
         let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
-        let replayed_incarnation = history::incarnation(replayed.loader.image(), core.node.id);
+        let incarnation = history::incarnation(replayed.loader.image(), core.node.id);
         core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
         let voters = static_voters(&core.node.config, replayed.end());
         if replayed.quorum.election.is_none() && !voters.is_empty() {
@@ -187,8 +184,7 @@ impl MetadataReplica {
             leads: Cell::default(),
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
-            follower_state: FollowerState::default(),
-            replayed_incarnation,
+            follower_state: FollowerState::new(incarnation),
             contact: Contact::default(),
             sending: InFlight::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
