@@ -560,7 +560,7 @@ impl Follower {
             self.report(Event::Learned(Known { epoch, leader })).await?;
         }
         let code = ErrorCode(part.error_code);
-        let Known { epoch: now, leader: follows } = replica.quorum.borrow().known();
+        let (now, follows) = (replica.quorum.borrow().epoch(), replica.quorum.borrow().leader());
         match code {
             ErrorCode::NONE if now == epoch && follows.is_some() => {}
             // The response names a new leader or epoch, so fetch from there next.
