@@ -8,7 +8,7 @@
 //! | who | does what |
 //! |---|---|
 //! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
-//! | a voter | loads no snapshot that has no trace of it, or that has another registration of it and lacks most of its voters |
+//! | a voter | loads no snapshot that has no trace of it, or that has another registration of it and lacks half of its voters |
 //! | the only voter | grants no vote, fetches nothing, and stops when it learns of another leader. If its metadata has no trace of that leader, it does not start again |
 //! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
 
@@ -121,7 +121,7 @@ impl Quorum {
         has_voted && lacks_vote && !has_trace_of(image, id) && !self.was_recovered()
     }
 
-    /// Whether this voter has formed its quorum with other nodes than a leader's snapshot knows: most of its
+    /// Whether this voter has formed its quorum with other nodes than a leader's snapshot knows: half of its
     /// voters have another directory there, or no trace. Replaced disks explain that too, so it is no proof.
     #[must_use]
     pub fn has_other_quorum_than(&self, snapshot: &Snapshot) -> bool {
