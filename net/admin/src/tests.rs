@@ -160,7 +160,7 @@ fn a_controller_is_ready_once_it_serves_and_caught_up_once_it_can_vote() {
         metadata_behind: 7,
         log_failure: None,
         vote: Vote::Lost,
-        reach: Some(Reach { voters: 3, unreachable, has_failed_login: false }),
+        reach: Some(Reach { voters: 3, unreachable, ..Reach::default() }),
     };
     assert_eq!(health::missing(&report), Vec::<String>::new());
     let missing = health::missing_to_catch_up(&report);

@@ -16,7 +16,7 @@ use engine::batch::header::BatchHeader;
 use engine::ids::{BrokerId, Offset};
 
 use super::snapshot::Snapshot;
-use super::voters::voter_set;
+use super::voters::{VoterSet, voter_set};
 use super::{Effect, ElectionState, Quorum, ReplicaKey, Request, State};
 use crate::controller::notes::Note;
 use crate::image::Image;
@@ -113,10 +113,7 @@ impl Quorum {
     #[must_use]
     pub fn is_contradicted_by(&self, snapshot: &Snapshot) -> bool {
         let (id, image) = (self.config.node, &snapshot.image);
-        let lacks_vote = snapshot.voters.iter().any(|record| match record {
-            ControlRecord::KRaftVoters(set) => set.voters.iter().all(|it| it.voter_id != id.0),
-            _ => false,
-        });
+        let lacks_vote = voters_of(snapshot).is_some_and(|it| !it.voters.contains_key(&id));
         let has_voted = self.is_voter() && self.committed() > Offset::ZERO;
         has_voted && lacks_vote && !has_trace_of(image, id) && !self.was_recovered()
     }
@@ -125,11 +122,7 @@ impl Quorum {
     /// voters have another directory there, or no trace. Replaced disks explain that too, so it is no proof.
     #[must_use]
     pub fn has_other_quorum_than(&self, snapshot: &Snapshot) -> bool {
-        let theirs = snapshot.voters.iter().find_map(|record| match record {
-            ControlRecord::KRaftVoters(record) => Some(voter_set(record)),
-            _ => None,
-        });
-        let Some(theirs) = theirs else { return false };
+        let Some(theirs) = voters_of(snapshot) else { return false };
         let own = &self.voters().voters;
         let foreign = own.iter().filter(|&(&id, voter)| match theirs.voters.contains_key(&id) {
             true => !theirs.has(ReplicaKey { id, directory: voter.directory }),
@@ -190,6 +183,14 @@ impl Quorum {
         self.superseded_by = Some(leader);
         self.persist()
     }
+}
+
+/// `None` if the voters are static.
+fn voters_of(snapshot: &Snapshot) -> Option<VoterSet> {
+    snapshot.voters.iter().find_map(|record| match record {
+        ControlRecord::KRaftVoters(record) => Some(voter_set(record)),
+        _ => None,
+    })
 }
 
 /// Whether the metadata has a node's registration, or the note of its removal.

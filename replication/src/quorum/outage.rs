@@ -15,6 +15,8 @@ pub struct Reach {
     pub unreachable: Vec<(BrokerId, String)>,
     /// Whether this node could not log in at one of those.
     pub has_failed_login: bool,
+    /// Whether this node has rejected a leader with another history.
+    pub has_rejected_leader: bool,
 }
 
 impl Reach {
@@ -86,11 +88,13 @@ impl Outage {
         } else {
             let why = reach.unreachable.iter().map(|(id, why)| format!("voter {id}: {why}"));
             // A voter at which a login fails is running, so it is not lost.
-            let advice = match reach.has_failed_login {
-                true => "repair this node's login at the other voters",
-                false => {
-                    "start the other voters, or run `odradek quorum recover` if they are lost for good"
-                }
+            let advice = if reach.has_failed_login {
+                "repair this node's login at the other voters"
+            } else if reach.has_rejected_leader {
+                // A recovery here would replace that leader's history, which may be the right one.
+                "follow the earlier warning about the controller that this node has rejected"
+            } else {
+                "start the other voters, or run `odradek quorum recover` if they are lost for good"
             };
             format!(
                 "so the metadata cannot change; {advice} ({})",
@@ -116,7 +120,7 @@ mod tests {
     /// voters.
     fn warnings(outage: &mut Outage, seconds: std::ops::Range<u64>, down: &[i32]) -> Vec<String> {
         let unreachable = down.iter().map(|id| (BrokerId(*id), "refused".to_owned())).collect();
-        let reach = Reach { voters: 3, unreachable, has_failed_login: false };
+        let reach = Reach { voters: 3, unreachable, ..Reach::default() };
         let warn = |now| outage.lasts(now).then(|| outage.probed(now, &reach, "no leader"))?;
         seconds.map(at).filter_map(warn).collect()
     }
@@ -126,11 +130,14 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_login_is_no_reason_for_a_recovery() {
-        let unreachable = vec![(BrokerId(2), "no KDC".to_owned())];
-        let reach = Reach { voters: 2, unreachable, has_failed_login: true };
-        let line = Outage::default().probed(at(9), &reach, "");
-        assert!(line.is_some_and(|it| it.contains("repair") && !it.contains("recover")));
+    fn neither_a_failed_login_nor_a_rejected_leader_is_a_reason_for_a_recovery() {
+        for (has_failed_login, advice) in [(true, "repair"), (false, "has rejected")] {
+            let unreachable = vec![(BrokerId(2), "failed".to_owned())];
+            let has_rejected_leader = !has_failed_login;
+            let reach = Reach { voters: 2, unreachable, has_failed_login, has_rejected_leader };
+            let line = Outage::default().probed(at(9), &reach, "");
+            assert!(line.is_some_and(|it| it.contains(advice) && !it.contains("recover")));
+        }
     }
 
     #[test]

@@ -83,7 +83,8 @@ impl MetadataReplica {
         let peers = &Peers::new(&self.core.rt, node.id.0.to_string(), &node.to_controllers);
         let others = voters.iter().filter(|id| **id != node.id);
         let probes = others.map(async |id| Some((*id, self.probe(peers, *id).await.err()?)));
-        let mut reach = Reach { voters: voters.len(), ..Reach::default() };
+        let has_rejected_leader = self.follower_state.rejected.get().is_some();
+        let mut reach = Reach { voters: voters.len(), has_rejected_leader, ..Reach::default() };
         for (id, error) in join_all(probes).await.into_iter().flatten() {
             reach.has_failed_login |= matches!(error, Some(PeerError::Stranger { .. }));
             let why = error.map_or("its address is unknown".to_owned(), |it| it.to_string());
@@ -98,7 +99,7 @@ impl MetadataReplica {
         let silent =
             quorum.voters.iter().filter(|it| it.last_fetch_ms.is_none_or(|at| at < since_ms));
         let unreachable = silent.map(|it| (it.id, "it does not fetch".to_owned())).collect();
-        Reach { voters: quorum.voters.len(), unreachable, has_failed_login: false }
+        Reach { voters: quorum.voters.len(), unreachable, ..Reach::default() }
     }
 
     /// The error is `None` if the voter's address is unknown.

@@ -203,6 +203,32 @@ fn a_backup_that_has_gained_voters_of_its_own_loads_no_snapshot_of_the_cluster()
 }
 
 #[test]
+fn a_backup_from_before_the_other_disks_were_replaced_returns_without_its_metadata_log() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    let (backup, join) = (machines.back_up(0), machines.join_three());
+    let member = [&join, SNAPSHOTS[0], SNAPSHOTS[1]];
+    machines.boot(0, &member);
+    machines.until_voters(&[1, 2, 3]);
+    for machine in 1..3 {
+        machines.replace_disk(machine, &member);
+        machines.until_voters(&[1, 2, 3]);
+    }
+    machines.world.run_for(3 * ALONE[1]);
+
+    machines.restore(0, &backup);
+    let (_, why) = machines.rejection(0, &[&join, "initial.broker.registration.timeout.ms=30000"]);
+    assert!(why.contains("move only __cluster_metadata-0 away"), "{why}");
+    machines.restore(0, &machines.back_up(0));
+    let rt = machines.on_disk(0);
+    machines.run(async move { rt.remove_dir_all(Path::new(LOG)).await }).expect("removed");
+    machines.boot(0, &member);
+    machines.until_voters(&[1, 2, 3]);
+    assert!(has_topic(0, "orders"));
+}
+
+#[test]
 fn a_backup_of_the_only_voter_does_not_join_with_its_partitions_alone() {
     let machines = Machines::cluster(1, 1);
     machines.create(0, "orders");

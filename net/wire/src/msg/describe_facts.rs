@@ -296,7 +296,8 @@ wire! {
         /// The id of the directory with this node's metadata log. A voter's entry counts for this
         /// node only if it has the same id, or none.
         directory: Uuid,
-        /// The node does not vote until it has caught up, because it may have lost votes or records.
+        /// The leader cannot count on this voter: it may have lost votes or records and has not caught up, or it
+        /// has rejected a leader with another history.
         is_barred: bool,
         voters: Vec<QuorumMember>,
         /// Only the leader knows them.
