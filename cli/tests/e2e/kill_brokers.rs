@@ -283,7 +283,13 @@ pub(crate) fn stop_and_compare(cluster: &mut Cluster) {
     }
     for partition in 0..PARTITIONS {
         let logs = [0, 1, 2].map(|broker| log_of(&cluster.brokers[broker], partition));
-        assert!(logs[0] == logs[1] && logs[1] == logs[2], "replicas of {partition} are equal");
+        let common = |log: &Vec<u8>| log.iter().zip(&logs[0]).take_while(|(a, b)| a == b).count();
+        assert!(
+            logs[0] == logs[1] && logs[1] == logs[2],
+            "the replicas of {partition} have {:?} bytes, and equal the first up to {:?}",
+            logs.each_ref().map(Vec::len),
+            logs.each_ref().map(common)
+        );
         assert_one_producer_epoch(&logs[0], partition);
     }
 }

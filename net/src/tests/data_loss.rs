@@ -529,6 +529,31 @@ fn a_log_that_could_not_be_opened_is_retried() {
 }
 
 #[test]
+fn the_scrub_after_a_crash_includes_a_log_that_opens_slowly_or_after_a_retry() {
+    for is_slow in [true, false] {
+        let mut cluster = Cluster::start(&[]).filled();
+        // After this checkpoint, recovery does not read the batches.
+        cluster.stop(3);
+        cluster.boot(3);
+        cluster.kill(3);
+        let (machine, segment) = (cluster.machines[3], Path::new(SEGMENT));
+        let in_second_batch = 2 * super::batch(&["record"]).len() as u64 - 2;
+        cluster.world.flip_bit(machine, segment, in_second_batch, 0).expect("there");
+        match is_slow {
+            true => cluster.world.set_disk(machine, Path::new("/data"), |it| {
+                (it.latency_min, it.latency_max, it.hiccup_one_in) = (SECOND / 10, SECOND / 10, 0);
+            }),
+            false => cluster.world.fail_always(machine, segment, DiskOp::Read),
+        }
+        cluster.boot(3);
+        cluster.world.run_for(3 * SECOND);
+        cluster.world.clear_faults(machine);
+        cluster.world.run_for(6 * SOON);
+        assert!(cluster.segment(3) == cluster.segment(1), "slow: {is_slow}");
+    }
+}
+
+#[test]
 fn preferred_elections_obey_their_keys() {
     for (is_enabled, leader) in [(true, 1), (false, 2)] {
         let enable = format!("auto.leader.rebalance.enable={is_enabled}");

@@ -208,7 +208,7 @@ impl Repairer<'_> {
     pub(crate) async fn scrub(&self) -> Result<(), LogError> {
         let mut result = Ok(());
         for segment in self.log.segments.starting_at(self.log.log_start()).iter().rev() {
-            match self.examine(segment).await {
+            match self.examine_unchanged(segment).await {
                 Ok(true) | Err(LogError::Retry) => {}
                 Ok(false) => segment.health.suspect(),
                 Err(error @ (LogError::Closed | LogError::Failed { .. })) => return Err(error),
@@ -216,6 +216,21 @@ impl Repairer<'_> {
             }
         }
         result
+    }
+
+    /// Like [`Self::examine`], but begins again if a roll or a truncation interrupts it. Returns false if that
+    /// keeps happening, which leaves the segment to the repair task.
+    async fn examine_unchanged(&self, segment: &Rc<Segment>) -> Result<bool, LogError> {
+        const ATTEMPTS_MAX: usize = 3;
+        let state = || (self.log.truncations.get(), Rc::ptr_eq(segment, &self.log.active()));
+        for _ in 0..ATTEMPTS_MAX {
+            let before = state();
+            match self.examine(segment).await {
+                Err(LogError::Retry) if state() != before => {}
+                examined => return examined,
+            }
+        }
+        Ok(false)
     }
 
     /// Examines the suspect segments. Afterwards [`Log::damaged_ranges`] is exact.

@@ -1,14 +1,17 @@
 //! Damage on disk that no batch's own checksum covers.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use config::TopicConfig;
+use futures_util::future::join;
 
 use super::kit::*;
-use super::repair::unthrottled;
+use super::repair::{config, filled, flip, unthrottled};
 use super::restart::{on, world};
 use crate::batch::header::BatchHeader;
 use crate::error::{LogError, ReadError};
+use crate::ids::{LeaderEpoch, Offset};
 use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, NodeId, World};
@@ -142,6 +145,32 @@ fn a_scrub_finds_damage_in_unread_records() {
         assert_eq!(kit.dir.scrub(&unthrottled(&rt)).await, 1);
         drop(partition);
     });
+}
+
+#[test]
+fn a_scrub_skips_no_segment_that_is_rolled_or_whose_log_is_truncated_meanwhile() {
+    for (rolls, damaged) in [(true, 40), (false, 3)] {
+        for delay_us in (0..3_000).step_by(100) {
+            let (world, node, _) = filled(config, true);
+            flip(&world, node, damaged, 900);
+            on(&world, node, async move |rt| {
+                let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+                let (epoch, throttle) = (LeaderEpoch(1), unthrottled(&rt));
+                partition.become_follower(FollowerSpec { epoch });
+                let change = async {
+                    rt.sleep(Duration::from_micros(delay_us)).await;
+                    if rolls {
+                        let _appends = partition.log.append_lock.lock().await;
+                        partition.log.roll().await.expect("rolls");
+                    } else {
+                        partition.truncate_to(epoch, Offset(49)).await.expect("truncated");
+                    }
+                };
+                join(change, partition.scrub(&throttle)).await.1.expect("scrubbed");
+                assert!(partition.needs_repair(), "rolls: {rolls}, after {delay_us} us");
+            });
+        }
+    }
 }
 
 #[test]

@@ -291,6 +291,11 @@ impl<'a> Pending<'a> {
     /// Runs `slow`, and publishes the newest leaders to the cores while it waits.
     async fn during(&mut self, slow: impl Future<Output = ()>) {
         let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
+        // Before the first image there is no leader to change, and tasks take that image as the sign that
+        // the logs are open.
+        if broker.core.joined.get().is_none() {
+            return slow.await;
+        }
         let mut quick = repeat_n(MOVE_TIMEOUT, if self.has_moves { MOVE_CHECKS_MAX } else { 0 });
         let mut timeout = || broker.core.rt.sleep(quick.next().unwrap_or(TIMEOUT));
         while let Either::Right(_) = select(slow.as_mut(), timeout()).await {

@@ -33,7 +33,7 @@ pub struct BrokerCore {
     pub controller: Rc<ControllerCore>,
     /// The broker's registration and lifecycle. Only core 0 has it.
     pub(super) broker: Role<Broker>,
-    /// When the broker first published metadata, right after it registered.
+    /// When the broker first published metadata, after it had registered and opened its logs.
     pub(super) joined: OnceCell<Instant>,
     /// Until when Produce is paused for a controlled shutdown; see `handover`.
     pub(super) hands_over_until: Cell<Option<Instant>>,

@@ -57,7 +57,7 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
         note_due(&core, &dir).await;
     }
     loop {
-        // The first delay lets the logs open and gives clients priority.
+        // The first delay gives clients priority.
         core.rt.sleep(if is_due { AFTER_START } else { POLL_INTERVAL }).await;
         if core.is_draining() || dir.failure().is_some() {
             return;

@@ -20,7 +20,7 @@ use crate::calls::logs::DamageReport;
 #[derive(Default)]
 pub struct Repairs {
     pub(crate) unfinished: RefCell<BTreeMap<PartitionKey, Unfinished>>,
-    /// Replicas that an operator wants scrubbed, and how often that was requested since the scrub began.
+    /// Replicas to scrub outside the schedule, and how often that was requested since the scrub began.
     pub(crate) scrubs: RefCell<BTreeMap<PartitionKey, u32>>,
     /// The log directories whose scheduled scrub is due or running on this core.
     pub(crate) scrubs_due: RefCell<BTreeSet<PathBuf>>,
