@@ -103,8 +103,9 @@ pub(super) enum FollowError {
          {committed}, so it is not followed. If one of the two has elected itself on an empty or \
          restored disk, or has joined such a node, stop that one, empty its log directories, and let \
          it join again. Otherwise, if this node runs on a backup from when it was one of \
-         several voters, stop it and move only __cluster_metadata-0 away. Only if that controller was \
-         restored and is all that is left of the quorum, stop it and run `odradek quorum recover` there"
+         several voters, and has served no client since, stop it and move only __cluster_metadata-0 \
+         away. Only if that controller was restored and is all that is left of the quorum, stop it \
+         and run `odradek quorum recover` there"
     )]
     OtherHistory { endpoint: Endpoint, committed: Offset },
     /// The response was damaged. None of it was kept, so this node can continue with the next
