@@ -11,7 +11,8 @@ use super::truncate::remove_if_there;
 use crate::error::LogError;
 
 impl LogDir {
-    /// Whether this core should scrub at once: the last process crashed, or stopped during a scrub.
+    /// Whether this core should scrub at once: the last process crashed, or the last scrub was interrupted or
+    /// left damage to repair.
     pub async fn is_scrub_due(&self) -> bool {
         let has_crashed = self.contents().clean.is_none() && !self.contents().partitions.is_empty();
         has_crashed || self.rt().exists(&self.scrub_file()).await.unwrap_or(true)
@@ -40,6 +41,8 @@ impl LogDir {
                         tracing::warn!(partition = &*log.site.name, %error, "failed to scrub a partition");
                     }
                 }
+                // Findings are only in memory until the repair task gets to them.
+                is_complete &= !log.needs_repair();
                 damaged += usize::from(log.needs_repair());
             }
             if is_complete && let Err(error) = remove_if_there(self.rt(), &self.scrub_file()).await

@@ -218,15 +218,16 @@ impl Repairer<'_> {
         result
     }
 
-    /// Like [`Self::examine`], but begins again if a roll or a truncation interrupts it. Returns false if that
+    /// Like [`Self::examine`], but begins again if a change of the log interrupts it. Returns false if that
     /// keeps happening, which leaves the segment to the repair task.
     async fn examine_unchanged(&self, segment: &Rc<Segment>) -> Result<bool, LogError> {
         const ATTEMPTS_MAX: usize = 3;
         let state = || (self.log.truncations.get(), Rc::ptr_eq(segment, &self.log.active()));
+        let stays = || self.log.segments.contains(segment) && !segment.is_pinned();
         for _ in 0..ATTEMPTS_MAX {
             let before = state();
             match self.examine(segment).await {
-                Err(LogError::Retry) if state() != before => {}
+                Err(LogError::Retry) if state() != before || stays() => {}
                 examined => return examined,
             }
         }

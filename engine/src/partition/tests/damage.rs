@@ -174,6 +174,18 @@ fn a_scrub_skips_no_segment_that_is_rolled_or_whose_log_is_truncated_meanwhile()
 }
 
 #[test]
+fn a_scrub_stays_due_while_its_findings_are_only_in_memory() {
+    let (world, node, _) = filled(config, true);
+    flip(&world, node, 40, 900);
+    on(&world, node, async |rt| {
+        let (kit, partition) = open(&rt).await;
+        kit.dir.note_scrub_due().await.expect("written");
+        assert_eq!(kit.dir.scrub(&unthrottled(&rt)).await, 1);
+        assert!(partition.is_suspect() && kit.dir.is_scrub_due().await);
+    });
+}
+
+#[test]
 fn a_scrub_makes_the_checksums_that_are_missing() {
     let (world, node) = world(13);
     let size = fill(&world, node, true);

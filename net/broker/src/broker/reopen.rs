@@ -64,10 +64,8 @@ async fn open(core: &Rc<BrokerCore>, keys: Vec<PartitionKey>) {
             Ok(partition) => {
                 logging::info!(partition = &*partition.name(), "the partition is online again");
                 publish::catch_up(core, key);
-                // The scrub after a crash covers only the logs that are open when it begins.
-                if partition.log_dir().contents().clean.is_none() {
-                    core.repairs.request_scrub(key);
-                }
+                // A scheduled scrub covers only the logs that are open when it begins.
+                core.repairs.request_scrub(key);
             }
             Err(_) => core.availability.back_off(key, core.rt.now()),
         }

@@ -29,14 +29,11 @@ async fn compare_epochs(core: Rc<BrokerCore>) {
         core.rt.sleep(AFTER_START).await;
     }
     let throttle = Throttle::new(&core.rt, f64::MAX);
+    // Go on even if no log has doubts: one may yet be reopened, or move to this core.
     for attempt in 0..COMPARISONS_MAX {
-        let doubts = |owned: &Owned| matches!(owned, Owned::Open(it) if it.doubts_epochs());
-        let keys = core.partitions.select(|_, owned| doubts(owned).then_some(()));
-        if keys.is_empty() {
-            return;
-        }
         core.rt.sleep(AFTER_START * (1 << attempt)).await;
-        for (key, ()) in keys {
+        let doubts = |owned: &Owned| matches!(owned, Owned::Open(it) if it.doubts_epochs());
+        for (key, ()) in core.partitions.select(|_, owned| doubts(owned).then_some(())) {
             if core.is_draining() {
                 return;
             }
