@@ -531,7 +531,7 @@ fn a_log_that_could_not_be_opened_is_retried() {
 #[test]
 fn the_scrub_after_a_crash_includes_a_log_that_opens_slowly_or_after_a_retry() {
     for is_slow in [true, false] {
-        let mut cluster = Cluster::start(&[]).filled();
+        let mut cluster = Cluster::start(&["log.retention.ms=-1"]).filled();
         // After this checkpoint, recovery does not read the batches.
         cluster.stop(3);
         cluster.boot(3);
