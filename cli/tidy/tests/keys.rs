@@ -1,5 +1,7 @@
 //! Every configuration key that can be set must have an effect.
 
+use std::collections::BTreeSet;
+
 use super::Finding;
 use super::source::{Source, Tree};
 
@@ -7,8 +9,9 @@ use super::source::{Source, Tree};
 /// default is accepted.
 pub(super) fn unread(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
+    let read = names_after_a_dot(tree);
     for table in tree.rust.iter().filter(|source| is_table(source)) {
-        for row in rows(table).filter(|row| !row.rejected && !is_read(tree, &row.accessor)) {
+        for row in rows(table).filter(|row| !row.rejected && !read.contains(&*row.accessor)) {
             findings.push(Finding {
                 path: table.path.clone(),
                 line: row.line,
@@ -51,9 +54,14 @@ fn rows(table: &Source) -> impl Iterator<Item = Row> + '_ {
     })
 }
 
-fn is_read(tree: &Tree, accessor: &str) -> bool {
-    let mut readers = tree.rust.iter().filter(|source| !is_table(source));
-    readers.any(|source| source.product_hits(&[".", accessor]).next().is_some())
+/// The fields and methods that product code outside the tables uses.
+fn names_after_a_dot(tree: &Tree) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    for source in tree.rust.iter().filter(|source| !is_table(source)) {
+        let tokens = source.product_hits(&["."]).filter_map(|at| source.tokens.get(at + 1));
+        names.extend(tokens.map(|token| token.text.as_str()));
+    }
+    names
 }
 
 mod tests {
