@@ -43,25 +43,32 @@ pub const AFTER_SECRET: &str =
     "this line (not shown, because it may continue the secret above it without a backslash)";
 
 /// Hides everything after the first secret key name in a text that should contain no secret, such
-/// as a key.
+/// as a key. It also hides a URL that follows its key without `=`, because the text may end at an
+/// `=` inside the URL's password.
 #[must_use]
 pub fn redact(text: &str) -> String {
-    match end_of_name(text) {
-        Some(end) if end < text.len() => format!("{}{HIDDEN}", &text[..end]),
-        _ => text.to_owned(),
-    }
+    let ends = text.match_indices(URL_SUFFIX).map(|(at, suffix)| at + suffix.len());
+    let before_url = ends.filter(|end| text[*end..].starts_with([' ', '\t', ':']));
+    hide_from(text, before_url.chain(end_of_name(text)).min())
 }
 
-/// Hides the login and the query of each URL in a text.
+/// Hides the login and the query of each URL in a line of a log or a report, and everything after
+/// the first secret key name.
 #[must_use]
-pub fn redact_urls(text: &str) -> String {
-    text.split(' ').map(redact_url).collect::<Vec<_>>().join(" ")
+pub fn redact_line(line: &str) -> String {
+    let word = |it: &str| if it.contains("://") { redact_url(it) } else { it.to_owned() };
+    let line = line.split(' ').map(word).collect::<Vec<_>>().join(" ");
+    hide_from(&line, end_of_name(&line))
 }
 
 /// Hides the login and the query of one URL, which may be malformed.
 #[must_use]
 pub fn redact_url(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let has_secret = |text: &str| text.contains(['@', '?']);
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| !has_secret(scheme))
+    else {
+        return if has_secret(url) { HIDDEN } else { url }.to_owned();
+    };
     let (login, rest) = match rest.rsplit_once('@') {
         // Either the password has a `?`, or the query has an `@`.
         Some((before, _)) if before.contains('?') => return format!("{scheme}://{HIDDEN}"),
@@ -69,7 +76,11 @@ pub fn redact_url(url: &str) -> String {
         None => (String::new(), rest),
     };
     match rest.split_once('?') {
-        Some((place, _)) => format!("{scheme}://{login}{place}?{HIDDEN}"),
+        Some((place, query)) => {
+            // An error may be about a comment at the end of the line.
+            let comment = query.find(" #").map_or("", |at| &query[at..]);
+            format!("{scheme}://{login}{place}?{HIDDEN}{comment}")
+        }
         None => format!("{scheme}://{login}{rest}"),
     }
 }
@@ -77,11 +88,12 @@ pub fn redact_url(url: &str) -> String {
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {
-    // `redact_urls` recognizes a URL only by its scheme.
-    let may_have_login =
-        key.ends_with(".url") && !value.contains("://") && value.contains(['@', '?']);
-    let is_shown = is_public(key) && !may_have_login;
-    let value = if is_shown { redact(&redact_urls(value)) } else { HIDDEN.to_owned() };
+    let value = match is_public(key) {
+        // The whole value is one URL, even if it has a space or lacks its scheme.
+        true if key.ends_with(URL_SUFFIX) => redact_line(&redact_url(value)),
+        true => redact_line(value),
+        false => HIDDEN.to_owned(),
+    };
     format!("{} = {value}", redact(key))
 }
 
@@ -139,6 +151,16 @@ fn end_of_name(text: &str) -> Option<usize> {
     let text = text.to_ascii_lowercase();
     NAMES.iter().filter_map(|name| Some(text.find(name)? + name.len())).min()
 }
+
+fn hide_from(text: &str, start: Option<usize>) -> String {
+    match start {
+        Some(start) if start < text.len() => format!("{}{HIDDEN}", &text[..start]),
+        _ => text.to_owned(),
+    }
+}
+
+/// The suffix of keys whose value is a URL, which may have a login or a token in it.
+const URL_SUFFIX: &str = ".url";
 
 /// The suffixes of secret keys, for both brokers and clients.
 const NAMES: [&str; 22] = [
@@ -217,8 +239,12 @@ mod tests {
             ("https://me:zebra7@a/keys?k=zebra7 # old", "https://[hidden]@a/keys?[hidden] # old"),
             ("https://a/keys?user=me@b&k=zebra7", "https://[hidden]"),
             ("https:/me:zebra7@a/keys", "[hidden]"),
+            ("https://me:zebra7 zebra9@a/keys", "https://[hidden]@a/keys"),
+            ("me:zebra7@a/keys?next=https://b/", "[hidden]"),
         ] {
             assert_eq!(setting(key, url), format!("{key} = {shown}"));
+            // A report redacts each line once more.
+            assert_eq!(redact_line(&setting(key, url)), format!("{key} = {shown}"));
         }
     }
 
@@ -235,6 +261,19 @@ mod tests {
         for argument in ["ssl.key.password zebra7", "ssl.key.password:zebra7=="] {
             let error = Config::builder().set(argument).build().expect_err(argument).to_string();
             assert!(error.contains("ssl.key.password") && !error.contains("zebra7"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_url_without_the_equals_sign_before_it_is_hidden() {
+        let key = "sasl.oauthbearer.jwks.endpoint.url";
+        for rest in [" http://me:zebra7@a/", ":http://me:zebra7@a/?k=x", " http://me:zebra7==@a/"] {
+            let argument = format!("{key}{rest}");
+            let error = Config::builder().set(&argument).build().expect_err(rest).to_string();
+            assert!(error.contains(key) && !error.contains("zebra7"), "{error}");
+        }
+        for text in [key, "sasl.oauthbearer.header.urlencode true", "a.url=http://b/"] {
+            assert_eq!(redact(text), text);
         }
     }
 }

@@ -65,7 +65,7 @@ fn part(title: &str, lines: Vec<String>) {
 }
 
 fn without_secrets(line: &str) -> String {
-    printable(&secret::redact(&secret::redact_urls(line)))
+    printable(&secret::redact_line(line))
 }
 
 fn machine(version: &str) -> Vec<String> {
