@@ -149,6 +149,35 @@ pub(super) async fn rename_truncated(site: &Site, segment: &Segment) -> Result<(
     renamed.map_err(|error| LogError::io("set aside", &path, &error))
 }
 
+/// Keeps the contents of the small file `name`, which has an unknown version and is about to be rebuilt.
+/// That may be damage, but a newer release needs the file if it has written it.
+pub(super) async fn copy_unknown_version(
+    site: &Site,
+    name: &str,
+    contents: &[u8],
+) -> Result<(), LogError> {
+    let copied: io::Result<PathBuf> = async {
+        let into = free_name(site, name, "unknown-version").await?;
+        site.cx.rt.replace_file(&into, contents).await.map(|()| into)
+    }
+    .await;
+    match copied {
+        Ok(kept) => {
+            tracing::warn!(log = &*site.name, kept = %kept.display(), "a file of an unknown version was set aside");
+        }
+        // The records can be served without it.
+        Err(error) if is_full(&error) => {
+            tracing::warn!(
+                log = &*site.name,
+                file = name,
+                "a file of an unknown version was not set aside because the disk is full"
+            );
+        }
+        Err(error) => return Err(LogError::io("set aside", &site.path().join(name), &error)),
+    }
+    Ok(())
+}
+
 /// The position after the last nonzero byte in `from..len`, or `from` if all are zero.
 async fn last_nonzero(file: &File, from: u64, len: u64) -> io::Result<u64> {
     let floor = from - from % BLOCK as u64;

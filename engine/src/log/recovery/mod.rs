@@ -31,7 +31,7 @@ use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
 use super::tier::is_undecided;
-use super::{FileKind, text};
+use super::{FileKind, aside, text};
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;
 use crate::producer::ProducerStates;
@@ -190,6 +190,9 @@ impl<'a> Recovery<'a> {
             }
         }
         self.report_missing_end(listing);
+        if let Some(file) = listing.epochs.as_deref().filter(|_| self.newer_epochs().is_some()) {
+            Box::pin(aside::copy_unknown_version(self.site, EPOCHS_FILE, file)).await?;
+        }
         if self.bad_epochs.is_some() {
             self.repair.report_file(self.site, &self.spec.path.join(EPOCHS_FILE));
         }
@@ -220,6 +223,11 @@ impl<'a> Recovery<'a> {
             report: self.report,
             leftover: self.leftover,
         })
+    }
+
+    /// Why the leader epoch file is unusable, if the reason is an unknown version.
+    fn newer_epochs(&self) -> Option<&str> {
+        self.bad_epochs.as_deref().filter(|reason| reason.contains("newer release"))
     }
 
     /// Reports a last segment of which only the index is left. Its checkpoint entry may be older than its

@@ -557,7 +557,7 @@ fn retention_keeps_a_lost_segment_for_its_repair() {
 #[test]
 fn a_damaged_file_of_leader_epochs_is_rebuilt() {
     // The file has no checksum, so a flipped bit can also give it another version.
-    for text in ["0\n1\n0 x", "8\n1\n0 0\n"] {
+    for (text, is_kept) in [("0\n1\n0 x", false), ("8\n1\n0 0\n", true)] {
         let (world, node, _) = filled(config, true);
         on(&world, node, async move |rt| {
             let path = partition_dir().join("leader-epoch-checkpoint");
@@ -566,6 +566,10 @@ fn a_damaged_file_of_leader_epochs_is_rebuilt() {
             rt.remove_file(&checkpoint).await.expect("there");
             let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
             assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
+            // A newer Kafka may have written that version.
+            let kept = path.with_extension("unknown-version.aside.odradek");
+            let kept = rt.read_file(&kept, 100).await.ok();
+            assert_eq!(kept.as_deref(), is_kept.then_some(text.as_bytes()));
         });
     }
 }
