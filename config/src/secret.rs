@@ -47,9 +47,13 @@ pub const AFTER_SECRET: &str =
 /// `=` inside the URL's password.
 #[must_use]
 pub fn redact(text: &str) -> String {
-    let ends = text.match_indices(URL_SUFFIX).map(|(at, suffix)| at + suffix.len());
+    let suffixes = URL_SUFFIXES.iter().flat_map(|suffix| text.match_indices(*suffix));
+    let ends = suffixes.map(|(at, suffix)| at + suffix.len());
     let before_url = ends.filter(|end| text[*end..].starts_with([' ', '\t', ':']));
-    hide_from(text, before_url.chain(end_of_name(text)).min())
+    // A URL with a login or a query, whose key is misspelled or missing.
+    let is_loose = |at: &usize| !text[..*at].contains('=') && text[*at..].contains(['@', '?']);
+    let after_scheme = text.find("://").map(|at| at + 3).filter(is_loose);
+    hide_from(text, before_url.chain(after_scheme).chain(end_of_name(text)).min())
 }
 
 /// Hides the login and the query of each URL in a line of a log or a report, and everything after
@@ -88,9 +92,10 @@ pub fn redact_url(url: &str) -> String {
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {
+    let is_url = URL_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
     let value = match is_public(key) {
         // The whole value is one URL, even if it has a space or lacks its scheme.
-        true if key.ends_with(URL_SUFFIX) => redact_line(&redact_url(value)),
+        true if is_url => redact_line(&redact_url(value)),
         true => redact_line(value),
         false => HIDDEN.to_owned(),
     };
@@ -159,8 +164,8 @@ fn hide_from(text: &str, start: Option<usize>) -> String {
     }
 }
 
-/// The suffix of keys whose value is a URL, which may have a login or a token in it.
-const URL_SUFFIX: &str = ".url";
+/// The suffixes of keys whose value is a URL, which may have a login or a token in it.
+const URL_SUFFIXES: [&str; 2] = [".url", ".endpoint"];
 
 /// The suffixes of secret keys, for both brokers and clients.
 const NAMES: [&str; 22] = [
@@ -245,6 +250,22 @@ mod tests {
             assert_eq!(setting(key, url), format!("{key} = {shown}"));
             // A report redacts each line once more.
             assert_eq!(redact_line(&setting(key, url)), format!("{key} = {shown}"));
+        }
+    }
+
+    #[test]
+    fn a_url_is_hidden_in_an_endpoint_and_without_a_key() {
+        for url in ["http://me:zebra7 zebra9@a/", "me:zebra7@a/"] {
+            assert!(!setting("odradek.tier.endpoint", url).contains("zebra"), "{url}");
+        }
+        for argument in [
+            "odradek.tier.endpoint me:zebra7==@a/",
+            "odradek.tier.urlhttp://me:zebra7@a/",
+            "ODRADEK.TIER.URL http://me:zebra7@a/",
+            "http://me:zebra7@a/",
+        ] {
+            let error = Config::builder().set(argument).build().expect_err(argument).to_string();
+            assert!(!error.contains("zebra7"), "{error}");
         }
     }
 
