@@ -156,13 +156,11 @@ pub(super) async fn copy_unknown_version(
     name: &str,
     contents: &[u8],
 ) -> Result<(), LogError> {
-    let copied: io::Result<PathBuf> = async {
-        let into = free_name(site, name, "unknown-version").await?;
-        site.cx.rt.replace_file(&into, contents).await.map(|()| into)
-    }
-    .await;
-    match copied {
-        Ok(kept) => {
+    // The name follows the contents, so that a crash loop does not leave a copy for each start.
+    let label = format!("unknown-version-{:08x}", crc32fast::hash(contents));
+    let kept = site.path().join(names::aside(name, &label));
+    match site.cx.rt.replace_file(&kept, contents).await {
+        Ok(()) => {
             tracing::warn!(log = &*site.name, kept = %kept.display(), "a file of an unknown version was set aside");
         }
         // The records can be served without it.
@@ -173,7 +171,7 @@ pub(super) async fn copy_unknown_version(
                 "a file of an unknown version was not set aside because the disk is full"
             );
         }
-        Err(error) => return Err(LogError::io("set aside", &site.path().join(name), &error)),
+        Err(error) => return Err(LogError::io("set aside", &kept, &error)),
     }
     Ok(())
 }

@@ -567,7 +567,8 @@ fn a_damaged_file_of_leader_epochs_is_rebuilt() {
             let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
             assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
             // A newer Kafka may have written that version.
-            let kept = path.with_extension("unknown-version.aside.odradek");
+            let checksum = crc32fast::hash(text.as_bytes());
+            let kept = path.with_extension(format!("unknown-version-{checksum:08x}.aside.odradek"));
             let kept = rt.read_file(&kept, 100).await.ok();
             assert_eq!(kept.as_deref(), is_kept.then_some(text.as_bytes()));
         });
