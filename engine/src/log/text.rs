@@ -7,6 +7,21 @@
 //! topic-b 3 12
 //! ```
 
+/// Why a file cannot be read, as a phrase that completes "the file is …".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum BadFile {
+    #[error("of version {0}, which a newer release wrote; use that release")]
+    Newer(i64),
+    #[error("{0}")]
+    Damaged(String),
+}
+
+impl BadFile {
+    pub(crate) fn damaged(how: impl Into<String>) -> Self {
+        Self::Damaged(how.into())
+    }
+}
+
 /// Writes a file of `lines`.
 pub(crate) fn encode(lines: impl ExactSizeIterator<Item = String>) -> String {
     let mut text = format!("0\n{}\n", lines.len());
@@ -18,11 +33,8 @@ pub(crate) fn encode(lines: impl ExactSizeIterator<Item = String>) -> String {
 }
 
 /// The entries' lines of a file.
-///
-/// # Errors
-/// A phrase that describes what is wrong with the file.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<&str>, String> {
-    let text = std::str::from_utf8(bytes).map_err(|_| "not text".to_owned())?;
+pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<&str>, BadFile> {
+    let text = std::str::from_utf8(bytes).map_err(|_| BadFile::damaged("not text"))?;
     // Kafka creates each file empty, and writes it only once there are entries.
     if text.is_empty() {
         return Ok(Vec::new());
@@ -30,18 +42,17 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<&str>, String> {
     let mut lines = text.lines();
     match lines.next() {
         Some("0") => {}
-        Some(version) if version.parse::<i64>().is_ok_and(|v| v > 0) => {
-            return Err(format!(
-                "of version {version}, which a newer release wrote; use that release"
-            ));
+        Some(line) if let Ok(version @ 1..) = line.parse::<i64>() => {
+            return Err(BadFile::Newer(version));
         }
-        _ => return Err("without a version in its first line".to_owned()),
+        _ => return Err(BadFile::damaged("without a version in its first line")),
     }
     let count: Option<usize> = lines.next().and_then(|count| count.parse().ok());
-    let count = count.ok_or("without a count in its second line")?;
+    let count = count.ok_or_else(|| BadFile::damaged("without a count in its second line"))?;
     let entries: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
     if entries.len() != count {
-        return Err(format!("of {} entries although it says {count}", entries.len()));
+        let how = format!("of {} entries although it says {count}", entries.len());
+        return Err(BadFile::Damaged(how));
     }
     Ok(entries)
 }
@@ -82,7 +93,7 @@ mod tests {
             ("0\n", "without a count"),
             ("0\n2\na 0 1\n", "1 entries although it says 2"),
         ] {
-            let message = decode(text.as_bytes()).expect_err(text);
+            let message = decode(text.as_bytes()).expect_err(text).to_string();
             assert!(message.contains(wrong), "{message}");
         }
         assert!(pair::<i32, i64>("1 2 3").is_err());

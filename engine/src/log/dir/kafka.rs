@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cold::BTreeMap;
 
-use super::super::text;
+use super::super::text::{self, BadFile};
 use crate::error::DirError;
 use crate::rt::Rt;
 
@@ -57,12 +57,10 @@ impl OffsetFile {
             // A new Kafka broker leaves this file empty.
             return Ok(BTreeMap::new());
         }
-        match Self::decode(&bytes) {
+        match Self::entries(&bytes) {
             Ok(entries) => Ok(entries),
-            Err(reason) if reason.contains("newer release") => {
-                Err(DirError::unreadable(&path, reason))
-            }
-            Err(reason) => {
+            Err(newer @ BadFile::Newer(_)) => Err(DirError::unreadable(&path, newer.to_string())),
+            Err(BadFile::Damaged(reason)) => {
                 tracing::warn!(path = %path.display(), reason, "ignoring a damaged offset checkpoint file");
                 Ok(BTreeMap::new())
             }
@@ -74,7 +72,11 @@ impl OffsetFile {
     /// # Errors
     /// A phrase that describes the problem and completes a sentence about the file.
     pub fn decode(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, i64>, String> {
-        text::decode(bytes)?.into_iter().map(entry).collect()
+        Self::entries(bytes).map_err(|bad| bad.to_string())
+    }
+
+    fn entries(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, i64>, BadFile> {
+        text::decode(bytes)?.into_iter().map(|line| entry(line).map_err(BadFile::Damaged)).collect()
     }
 
     /// Replaces the file. One caller per directory at a time.

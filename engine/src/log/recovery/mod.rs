@@ -30,6 +30,7 @@ use super::repair::Repair;
 use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
+use super::text::BadFile;
 use super::tier::is_undecided;
 use super::{FileKind, aside, text};
 use crate::error::{LogError, OpenError};
@@ -107,7 +108,7 @@ pub(super) struct Recovery<'a> {
     /// name.
     trusts_hints: bool,
     /// Why the leader epoch file is unusable, if it is.
-    bad_epochs: Option<String>,
+    bad_epochs: Option<BadFile>,
     /// Base offset of the segment after the one that is being read.
     successor: Option<i64>,
     /// The first later segment that has records.
@@ -226,8 +227,8 @@ impl<'a> Recovery<'a> {
     }
 
     /// Why the leader epoch file is unusable, if the reason is an unknown version.
-    fn newer_epochs(&self) -> Option<&str> {
-        self.bad_epochs.as_deref().filter(|reason| reason.contains("newer release"))
+    fn newer_epochs(&self) -> Option<&BadFile> {
+        self.bad_epochs.as_ref().filter(|bad| matches!(bad, BadFile::Newer(_)))
     }
 
     /// Reports a last segment of which only the index is left. Its checkpoint entry may be older than its
@@ -263,14 +264,14 @@ impl<'a> Recovery<'a> {
     }
 }
 
-pub(super) fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
+pub(super) fn read_epochs(file: &[u8]) -> Result<EpochCache, BadFile> {
     let lines = text::decode(file)?;
     if file.last().is_some_and(|last| *last != b'\n') {
         // A file that is truncated inside its last start offset still parses, but gives a wrong offset.
-        return Err("cut short in its last line".to_owned());
+        return Err(BadFile::damaged("cut short in its last line"));
     }
     let entries: Result<Vec<_>, _> = lines.into_iter().map(text::pair).collect();
-    entries.map(EpochCache::from_entries)
+    entries.map(EpochCache::from_entries).map_err(BadFile::Damaged)
 }
 
 /// Installs the indexes that were read from a segment's files.

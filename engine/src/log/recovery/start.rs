@@ -41,7 +41,7 @@ impl Recovery<'_> {
             };
         }
         // If Odradek used the directory last, an unknown version means damage and not a newer Kafka.
-        if let Some(reason) = self.newer_epochs().map(str::to_owned)
+        if let Some(reason) = self.newer_epochs().map(ToString::to_string)
             && !self.spec.dir.is_ours()
         {
             return Err(OpenError::Unreadable { path: self.spec.path.join(EPOCHS_FILE), reason });
