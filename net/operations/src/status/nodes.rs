@@ -123,9 +123,10 @@ impl Node {
     pub(super) fn fix(&self, name: &str) -> String {
         let id = self.id;
         match self.remedy {
-            Remedy::RestartOrRemove => {
-                format!("restart {name}; if it is gone for good: odradek node remove {id}")
-            }
+            Remedy::RestartOrRemove => format!(
+                "restart {name} (on a new disk with --join, unless voters are static); if it is \
+                 gone for good: odradek node remove {id}"
+            ),
             Remedy::Restart => format!("restart {name}"),
             Remedy::Rejoin => format!(
                 "stop the node at the address of node {id}, and start it with the log directories \

@@ -324,6 +324,17 @@ fn a_node_that_refuses_only_this_command_is_not_down_already() {
 }
 
 #[test]
+fn the_fix_for_a_dead_node_covers_a_restart_a_new_disk_and_a_removal() {
+    let mut survey = healthy();
+    fence(&mut survey, 3, Missing::Down);
+    let status = judge(&survey);
+    let down = status.problems.iter().find(|it| it.kind == "node-down").expect("node 3 is down");
+    for remedy in ["restart it", "on a new disk with --join", "odradek node remove 3"] {
+        assert!(down.fix.contains(remedy), "{}", down.fix);
+    }
+}
+
+#[test]
 fn without_a_majority_the_cluster_fails_and_its_metadata_is_stale() {
     let mut survey = healthy();
     survey.has_controller = false;
