@@ -119,6 +119,26 @@ enum Event {
     Turn,
 }
 
+/// What a connection has been sent since it last had no request waiting.
+#[derive(Default)]
+struct Backlog {
+    responses: usize,
+    bytes: usize,
+}
+
+impl Backlog {
+    fn count(&mut self, sent_bytes: usize) {
+        self.responses = self.responses.saturating_add(1);
+        self.bytes = self.bytes.saturating_add(sent_bytes);
+    }
+
+    /// Ordinary clients send a few small requests together, as librdkafka does with Metadata and
+    /// FindCoordinator. In the queue for a turn, each would wait for every connection with a long backlog.
+    fn is_short(&self) -> bool {
+        self.responses <= SHORT_BACKLOG_RESPONSES && self.bytes <= SHORT_BACKLOG_BYTES
+    }
+}
+
 impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     /// Returns the core to move to, or why the connection ends.
     async fn run<G>(
@@ -130,9 +150,10 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let mut filling = pin!(None);
+        let mut backlog = Backlog::default();
         loop {
             let event = poll_fn(|cx| self.poll(cx, filling.as_mut(), &start, &fill)).await;
-            match event {
+            let sent_bytes = match event {
                 Event::Respond { can_pass } => {
                     if can_pass {
                         // Serve other connections first, so that their responses and this one go out back to
@@ -140,21 +161,26 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                         // them. Waking a client costs more than serving a small request.
                         self.core.rt.pass().await;
                     }
-                    self.send_responses().await?;
+                    self.send_responses().await?
                 }
                 Event::End(reason) => return Err(reason),
                 Event::Move(to) => return Ok(to),
-                Event::Turn => {}
-            }
+                Event::Turn => 0,
+            };
             // The core polls its sockets and disks only when no task can run. If all connections with a
             // backlog of requests could, every step of other clients would wait for a request of each.
             let _turn = match &self.next {
+                None => {
+                    backlog = Backlog::default();
+                    None
+                }
                 // Producers with `acks=all` would wait with a follower.
                 Some(_) if self.conn.of_replica.get() => None,
                 Some(next) if next.order() != Order::Pipelined && self.lane.is_empty() => {
-                    Some(self.core.turn.acquire(1).await)
+                    backlog.count(sent_bytes);
+                    if backlog.is_short() { None } else { Some(self.core.turn.acquire(1).await) }
                 }
-                _ => None,
+                Some(_) => None,
             };
             self.core.rt.yield_now().await;
         }
@@ -368,8 +394,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         self.destination.is_some() && self.reader.as_deref().is_some_and(Reader::is_portable)
     }
 
-    /// Sends every response that is ready.
-    async fn send_responses(&mut self) -> Result<(), CloseReason> {
+    /// Sends every response that is ready, and returns their bytes.
+    async fn send_responses(&mut self) -> Result<usize, CloseReason> {
         let mut responses = SmallVec::<[Response; IN_FLIGHT_MAX]>::new();
         let mut bytes = 0;
         let mut close = None;
@@ -422,7 +448,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             return Err(reason);
         }
         self.rest_or_move();
-        Ok(())
+        Ok(bytes)
     }
 
     /// After a response: if the connection is idle, checks whether it should move to another core.
@@ -453,6 +479,10 @@ const SMALL_BYTES: usize = 4096;
 const LARGE_BYTES: usize = 64 << 10;
 /// Responses are sent once this many bytes are ready, before more are gathered.
 const RESPONSE_BYTES: usize = 1 << 20;
+/// A connection queues for its turn only after more than this many responses without a pause.
+const SHORT_BACKLOG_RESPONSES: usize = 8;
+/// It also queues after more than this many bytes, which stand for the work that they took.
+const SHORT_BACKLOG_BYTES: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests;

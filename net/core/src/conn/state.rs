@@ -30,7 +30,7 @@ pub struct ConnCore {
     /// Cache memory that responses to followers pin. Separate, so that slow consumers cannot push
     /// followers out of the ISR.
     pub pinned_by_replicas: Pinned,
-    /// One ticket, for which connections queue whose next request has already arrived.
+    /// One ticket, for which connections with a long backlog of requests queue.
     pub turn: Rc<Budget>,
     /// Buffers for responses.
     pub writers: Writers,

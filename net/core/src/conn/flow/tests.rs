@@ -93,12 +93,16 @@ fn gated_job(rt: &engine::rt::Rt, gate: &Rc<Cell<bool>>) -> Job {
         while !gate.get() {
             rt.sleep(Duration::from_millis(1)).await;
         }
-        let mut writer = Writer::new();
-        let mark = writer.begin_frame();
-        writer.bytes(b"x");
-        writer.end_frame(mark).expect("short");
-        Reply::Send(Response::new(writer.finish(), Records::default()))
+        response_of(1)
     })
+}
+
+fn response_of(bytes: usize) -> Reply {
+    let mut writer = Writer::new();
+    let mark = writer.begin_frame();
+    writer.bytes(&vec![b'x'; bytes]);
+    writer.end_frame(mark).expect("short");
+    Reply::Send(Response::new(writer.finish(), Records::default()))
 }
 
 /// Serves the one connection that comes to `addr` with these jobs in place of handlers.
@@ -262,6 +266,46 @@ fn whole_frames_behind_a_request_that_waits_are_served_in_their_turn() {
             assert_eq!(frame_bytes(&shell.cores[0]), 0);
         }
     }
+}
+
+/// How many requests begin while another connection holds the core's turn. The client sends each
+/// burst of requests at once, and pauses after it.
+fn begun_without_a_turn(bursts: &'static [usize], response_bytes: usize) -> usize {
+    let shell = BareCores::start(16, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let _turn = core.turn.try_acquire(1).expect("nobody has it");
+    let begun = Rc::new(Cell::new(0));
+    let job = |_| -> Job {
+        let begun = Rc::clone(&begun);
+        Box::pin(async move {
+            begun.set(begun.get() + 1);
+            response_of(response_bytes)
+        })
+    };
+    let jobs = (0..bursts.iter().sum::<usize>()).map(job).collect();
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        let metadata = frame(ApiKey::Metadata, 9, 1, &MetadataRequest::default());
+        for &burst in bursts {
+            client.send(&metadata.repeat(burst)).await.expect("sent");
+            rt.sleep(Duration::from_secs(1)).await;
+        }
+    });
+    begun.get()
+}
+
+#[test]
+fn a_few_small_requests_do_not_queue_for_a_turn() {
+    assert_eq!(begun_without_a_turn(&[3], 100), 3);
+    assert_eq!(begun_without_a_turn(&[5, 5, 5, 5], 100), 20, "a pause ends the backlog");
+}
+
+#[test]
+fn a_long_backlog_or_large_responses_queue_for_a_turn() {
+    assert_eq!(begun_without_a_turn(&[100], 100), SHORT_BACKLOG_RESPONSES + 1);
+    assert_eq!(begun_without_a_turn(&[3], SHORT_BACKLOG_BYTES), 1);
 }
 
 #[test]
