@@ -14,7 +14,20 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, Error> {
     }
     let root = Cli::command();
     let (command, args) = reorder(&root, args);
-    Cli::try_parse_from(args).map_err(|error| with_tip(command, error))
+    Cli::try_parse_from(args).map_err(|error| without_login(with_tip(command, error)))
+}
+
+/// A space in place of the `=` of a setting makes its URL an argument, which the error repeats.
+fn without_login(mut error: Error) -> Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(typed)) = error.get(kind)
+            && typed.contains("://")
+        {
+            let shown = config::secret::redact_url(typed);
+            error.insert(kind, ContextValue::String(shown));
+        }
+    }
+    error
 }
 
 /// Finds the command, and moves the connection options that precede its name behind it. They are not
@@ -181,6 +194,14 @@ mod tests {
             "schema import --from http://r --to http://q",
         ] {
             parsed(line).expect_err(line);
+        }
+    }
+
+    #[test]
+    fn a_stray_url_is_shown_without_its_login() {
+        for before in ["serve --set odradek.tier.endpoint", "topic"] {
+            let text = parsed(&format!("{before} http://me:zebra7==@a/")).expect_err(before);
+            assert!(text.contains("http://[hidden]@a/") && !text.contains("zebra7"), "{text}");
         }
     }
 

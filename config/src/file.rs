@@ -87,7 +87,7 @@ fn one_key_two_values(entries: &[Entry]) -> Option<LoadError> {
         let message = format!(
             "{}: this is another name of {key}, which is {} in the same file; leave one out",
             secret::setting(&entry.key, &entry.value),
-            secret::redact(&other.value)
+            secret::redact_line(&other.value)
         );
         Some(LoadError { origin: entry.origin.clone(), message })
     })

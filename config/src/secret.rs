@@ -50,8 +50,8 @@ pub fn redact(text: &str) -> String {
     let suffixes = URL_SUFFIXES.iter().flat_map(|suffix| text.match_indices(*suffix));
     let ends = suffixes.map(|(at, suffix)| at + suffix.len());
     let before_url = ends.filter(|end| text[*end..].starts_with([' ', '\t', ':']));
-    // A URL with a login or a query, whose key is misspelled or missing.
-    let is_loose = |at: &usize| !text[..*at].contains('=') && text[*at..].contains(['@', '?']);
+    // A URL whose key is misspelled or missing.
+    let is_loose = |at: &usize| !text[..*at].contains('=');
     let after_scheme = text.find("://").map(|at| at + 3).filter(is_loose);
     hide_from(text, before_url.chain(after_scheme).chain(end_of_name(text)).min())
 }
@@ -263,6 +263,8 @@ mod tests {
             "odradek.tier.urlhttp://me:zebra7@a/",
             "ODRADEK.TIER.URL http://me:zebra7@a/",
             "http://me:zebra7@a/",
+            "http://me:zebra7==@a/",
+            "odradek.tier.endpont http://me:zebra7==@a/",
         ] {
             let error = Config::builder().set(argument).build().expect_err(argument).to_string();
             assert!(!error.contains("zebra7"), "{error}");

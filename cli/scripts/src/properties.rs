@@ -176,7 +176,7 @@ fn is_indifferent(key: &str) -> bool {
 }
 
 fn wrong(key: &str, value: &str) -> Failed {
-    format!("Invalid value {} for configuration {key}", redact(value)).into()
+    format!("Invalid value {} for configuration {key}", secret::redact_line(value)).into()
 }
 
 /// Properties whose misspelling is rejected, because their defaults would go unnoticed.
