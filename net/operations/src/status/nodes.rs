@@ -124,7 +124,7 @@ impl Node {
         let id = self.id;
         match self.remedy {
             Remedy::RestartOrRemove => format!(
-                "restart {name} (on a new disk with --join, unless voters are static); if it is \
+                "restart {name}; if its disk is lost, see \"Replace a disk\" in the manual; if it is \
                  gone for good: odradek node remove {id}"
             ),
             Remedy::Restart => format!("restart {name}"),

@@ -329,7 +329,7 @@ fn the_fix_for_a_dead_node_covers_a_restart_a_new_disk_and_a_removal() {
     fence(&mut survey, 3, Missing::Down);
     let status = judge(&survey);
     let down = status.problems.iter().find(|it| it.kind == "node-down").expect("node 3 is down");
-    for remedy in ["restart it", "on a new disk with --join", "odradek node remove 3"] {
+    for remedy in ["restart it", "Replace a disk", "odradek node remove 3"] {
         assert!(down.fix.contains(remedy), "{}", down.fix);
     }
 }
