@@ -10,6 +10,7 @@ use wire::error::{DecodeError, DecodeFault};
 use wire::schema::{self, Message};
 
 use super::Cx;
+use crate::conn::budget::Working;
 use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
 
@@ -45,9 +46,17 @@ impl Cx {
             return false;
         }
         let bytes = elements * ELEMENT_BYTES + COPIES * copied;
-        let Some(ticket) = self.core.conns.working.try_acquire(bytes) else { return false };
+        let Some(ticket) = self.working().try_acquire(bytes) else { return false };
         self.claimed.set(Some(ticket));
         true
+    }
+
+    #[inline]
+    fn working(&self) -> &Working {
+        match self.row.key {
+            ApiKey::Produce => &self.core.conns.working_produce,
+            _ => &self.core.conns.working,
+        }
     }
 
     /// Produce does not copy its records out of the request buffer; other APIs copy names and values.
@@ -67,7 +76,7 @@ impl Cx {
         // Release the old reservation first: a waiting request must not hold memory that others in
         // the queue wait for.
         drop(self.claimed.take());
-        let working = &self.core.conns.working;
+        let working = self.working();
         let ticket = match working.try_acquire(bytes) {
             Some(ticket) => ticket,
             None => working.acquire(bytes).await,

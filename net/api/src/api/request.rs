@@ -124,7 +124,10 @@ impl Request for ApiRequest {
 
     #[inline]
     fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let serving = &self.cx.core.conns.memory.serving;
+        let serving = match self.cx.row.key {
+            ApiKey::Produce => &self.cx.core.conns.serving_produce,
+            _ => &self.cx.core.conns.memory.serving,
+        };
         let bytes = self.frame.bytes.len() + self.cx.row.budget_bytes;
         if self.frame.ticket.is_none() && self.turn.is_none() {
             self.frame.ticket = serving.try_acquire(bytes);

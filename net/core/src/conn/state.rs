@@ -25,6 +25,10 @@ pub struct ConnCore {
     pub memory: Rc<Memory>,
     /// Memory for requests while they are served, and for responses until they are sent.
     pub working: Working,
+    /// The same two budgets for Produce requests. These wait for the followers, whose fetches must
+    /// therefore not need the same memory.
+    pub serving_produce: Rc<Budget>,
+    pub working_produce: Working,
     /// Cache memory that responses pin until they are sent.
     pub pinned: Pinned,
     /// Cache memory that responses to followers pin. Separate, so that slow consumers cannot push
@@ -66,6 +70,8 @@ impl ConnCore {
             base: Rc::clone(base),
             memory: Rc::new(memory),
             working: Working::new(part(WORKING_BYTES, node.cores)),
+            serving_produce: Budget::new(part(SERVING_BYTES, node.cores)),
+            working_produce: Working::new(part(WORKING_BYTES, node.cores)),
             pinned: Pinned::new(size(share.pinned), size(share.pinned_by_connection)),
             pinned_by_replicas: Pinned::new(size(share.pinned_by_replicas), REPLICA_RESPONSE_MAX),
             turn: Budget::new(1),

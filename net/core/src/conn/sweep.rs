@@ -15,7 +15,7 @@ pub async fn sweep(core: Rc<ConnCore>) {
             filling: memory.filling.contended(),
             probing: memory.probing.contended(),
             large: memory.large.contended(),
-            working: core.working.contended(),
+            working: core.working.contended() || core.working_produce.contended(),
             pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
         };
         gauge(&core);
@@ -29,10 +29,11 @@ pub async fn sweep(core: Rc<ConnCore>) {
 
 fn gauge(core: &ConnCore) {
     let memory = &core.memory;
-    let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
+    let budgets =
+        [&memory.filling, &memory.serving, &core.serving_produce, &memory.probing, &memory.large];
     let level = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
     core.metrics.frame_bytes.set(level(budgets.iter().map(|budget| budget.used()).sum()));
-    core.metrics.working_bytes.set(level(core.working.used()));
+    core.metrics.working_bytes.set(level(core.working.used() + core.working_produce.used()));
     core.metrics.pinned_bytes.set(level(core.pinned.used() + core.pinned_by_replicas.used()));
     core.metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
 }
