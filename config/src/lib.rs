@@ -86,7 +86,7 @@ pub use kind::Kind;
 pub use layer::Source;
 pub use listener::Voter;
 pub use load::ConfigBuilder;
-pub use memory::CoreMemory;
+pub use memory::{CoreMemory, NodeMemory};
 pub use node::{Config, validate_broker_dynamic};
 pub use quorum::Roles;
 pub use schema_validation::{SchemaValidation, SubjectStrategy};

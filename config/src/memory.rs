@@ -9,17 +9,19 @@ pub struct CoreMemory {
     pub io: u64,
     /// For the newest records of the core's partitions.
     pub cache: u64,
-    /// For requests above 64 KiB that are being received or are queued. A request larger than this
-    /// budget uses all of it, and so runs alone.
-    pub requests: u64,
-    /// For records in responses that clients have not read yet, across the core's connections.
-    pub pinned: u64,
-    /// The part of [`CoreMemory::pinned`] that one connection may hold.
-    pub pinned_by_connection: u64,
-    /// For records in responses that followers have not read yet.
-    pub pinned_by_replicas: u64,
     /// For idle receive buffers that are kept for reuse.
     pub frames_kept: u64,
+}
+
+/// The memory budgets that have keys of their own and belong to the whole node, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeMemory {
+    /// For Produce requests above 64 KiB that are being received or wait to be appended.
+    pub requests: u64,
+    /// For records in responses that clients have not read yet.
+    pub pinned: u64,
+    /// The part of [`NodeMemory::pinned`] that one connection may hold.
+    pub pinned_by_connection: u64,
 }
 
 impl CoreMemory {
@@ -32,34 +34,24 @@ impl CoreMemory {
     pub fn default_total(limit: u64, cores: usize) -> u64 {
         let for_cores = |bytes: u64| bytes.saturating_mul(cores.max(1) as u64);
         let share = (limit / LIMIT_DIVISOR).clamp(for_cores(CORE_MIN), for_cores(TOTAL_BASE));
-        // The other half is for what the budget does not cover: working memory of requests, kernel
-        // buffers, and the program itself.
+        // The other half is for what the budget does not cover: partitions, connections, kernel buffers,
+        // and the program itself.
         share.max(TOTAL_BASE).min(limit / 2).max(Self::TOTAL_MIN)
     }
 
     fn divide(config: &Config, cores: usize) -> Self {
         let cores = u64::try_from(cores.max(1)).unwrap_or(u64::MAX);
         let total = config.cores_memory_bytes;
-        let share =
-            |set: Option<u64>, default: u64| (set.unwrap_or(default) / cores).max(SHARE_MIN);
         // A core's part of a budget that has `bytes` with `TOTAL_BASE`, and grows with the total.
         let scaled = |bytes: u64, core_min: u64| {
             (total.max(TOTAL_BASE) / (TOTAL_BASE / bytes) / cores).clamp(core_min, bytes / 2)
         };
-        let pinned = share(config.odradek_fetch_pinned_bytes, total / 4);
         Self {
             io: power_of_two_within(match config.cores_io_memory_bytes {
                 Some(io) => io.max(IO_MIN),
                 None => scaled(IO_BASE, IO_MIN),
             }),
-            cache: share(config.odradek_cache_bytes, total / 8 * 5),
-            requests: share(config.queued_max_request_bytes, total / 8),
-            pinned,
-            pinned_by_connection: config
-                .odradek_fetch_pinned_connection_bytes
-                .unwrap_or(pinned / 2)
-                .clamp(SHARE_MIN, pinned),
-            pinned_by_replicas: scaled(REPLICAS_BASE, REPLICAS_MIN),
+            cache: (config.odradek_cache_bytes.unwrap_or(total / 2) / cores).max(SHARE_MIN),
             frames_kept: scaled(FRAMES_BASE, FRAMES_MIN),
         }
     }
@@ -70,6 +62,20 @@ impl Config {
     #[must_use]
     pub fn core_memory(&self, cores: usize) -> CoreMemory {
         CoreMemory::divide(self, cores)
+    }
+
+    /// The budgets that all cores share.
+    #[must_use]
+    pub fn node_memory(&self) -> NodeMemory {
+        let or_eighth =
+            |set: Option<u64>| set.unwrap_or(self.cores_memory_bytes / 8).max(SHARE_MIN);
+        let pinned = or_eighth(self.odradek_fetch_pinned_bytes);
+        let by_connection = self.odradek_fetch_pinned_connection_bytes.unwrap_or(pinned / 2);
+        NodeMemory {
+            requests: or_eighth(self.queued_max_request_bytes),
+            pinned,
+            pinned_by_connection: by_connection.clamp(SHARE_MIN, pinned),
+        }
     }
 
     /// A copy whose defaults fit `cores` cores in a process that may use `limit` bytes. Keys that are
@@ -94,7 +100,7 @@ const TOTAL_KEY: &str = "cores.memory.bytes";
 /// What one core makes good use of. It is the default where the machine is unknown, and the most
 /// that the default gives each core: a node with few cores on a large machine is rarely alone there.
 const TOTAL_BASE: u64 = 384 << 20;
-/// The least that the default gives each core, if the machine has it. It caches 32 MiB of new records.
+/// The least that the default gives each core, if the machine has it. It caches 24 MiB of new records.
 const CORE_MIN: u64 = 64 << 20;
 /// The default is this fraction of the machine. A cache fills up under any lasting load, and a
 /// developer's cluster runs up to six nodes on one machine.
@@ -108,9 +114,6 @@ const SHARE_MIN: u64 = 2 << 20;
 /// count towards the 64 MiB that an idle node may use.
 const IO_BASE: u64 = 32 << 20;
 const IO_MIN: u64 = 1 << 20;
-/// Cache memory that responses to followers may pin, over all cores. Unused without followers.
-const REPLICAS_BASE: u64 = 64 << 20;
-const REPLICAS_MIN: u64 = 4 << 20;
 /// Idle receive buffers over all cores: enough for a few producers that pipeline requests of 1 MiB.
 const FRAMES_BASE: u64 = 16 << 20;
 const FRAMES_MIN: u64 = 1 << 20;
@@ -131,10 +134,11 @@ mod tests {
     fn defaults_stay_inside_the_promise() {
         for cores in [1, 2, 4, 8, 16] {
             let memory = Config::default().core_memory(cores);
-            let sum = memory.io + memory.cache + memory.requests + memory.pinned;
-            let sum = sum * u64::try_from(cores).expect("few cores");
+            let node = Config::default().node_memory();
+            let sum = (memory.io + memory.cache) * u64::try_from(cores).expect("few cores");
+            let sum = sum + node.requests + node.pinned;
             assert!(sum <= (384 + 32) << 20, "{cores} cores: {sum}");
-            assert!(memory.io.is_power_of_two() && memory.pinned_by_connection <= memory.pinned);
+            assert!(memory.io.is_power_of_two() && node.pinned_by_connection <= node.pinned);
         }
     }
 
@@ -147,7 +151,7 @@ mod tests {
             .expect("valid");
         let memory = config.core_memory(4);
         assert_eq!(memory.cache, 256 << 20);
-        assert_eq!(memory.pinned_by_connection, SHARE_MIN);
+        assert_eq!(config.node_memory().pinned_by_connection, SHARE_MIN);
     }
 
     #[test]
@@ -172,14 +176,14 @@ mod tests {
         let kib = |config: &Config, cores| {
             let memory = config.core_memory(cores);
             let map = config.log_cleaner_dedupe_buffer_size / cores as u64;
-            [memory.io, memory.frames_kept, memory.pinned_by_replicas, map].map(|it| it >> 10)
+            [memory.io, memory.frames_kept, map].map(|it| it >> 10)
         };
         let fitted = |limit, cores| kib(&Config::default().fitted_to(limit, cores), cores);
-        assert_eq!(kib(&Config::default(), 64), [1_024, 1_024, 4_096, 2_048]);
-        assert_eq!(fitted(24 * GIB, 64), [4_096, 2_730, 10_922, 8_192]);
-        assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 32_768, 49_152]);
+        assert_eq!(kib(&Config::default(), 64), [1_024, 1_024, 2_048]);
+        assert_eq!(fitted(24 * GIB, 64), [4_096, 2_730, 8_192]);
+        assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 49_152]);
         assert_eq!(fitted(24 * GIB, 1), kib(&Config::default(), 1));
-        assert_eq!(fitted(GIB / 4, 1)[3], 32_768, "the map shrinks in a small container");
+        assert_eq!(fitted(GIB / 4, 1)[2], 32_768, "the map shrinks in a small container");
     }
 
     #[test]

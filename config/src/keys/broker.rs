@@ -325,10 +325,9 @@ keys! {
     "Fetching and producing" {
         "fetch.max.bytes" fetch_max_bytes: IntBytes = 57_671_680, min(1_024), fixed,
             "Maximum bytes in one fetch response, regardless of what the client requests. A \
-             response is also limited to a quarter of the free part of its core's share of \
-             `odradek.fetch.pinned.bytes`: up to 21 MiB with one core, and less when more cores \
-             share a small machine. This limit applies even if the client's `fetch.min.bytes` is \
-             larger.";
+             response is also limited to `odradek.fetch.pinned.bytes` divided by twice the number \
+             of cores, and to less while that memory is short: up to 24 MiB with one core. This \
+             limit applies even if the client's `fetch.min.bytes` is larger.";
         "max.incremental.fetch.session.cache.slots" max_incremental_fetch_session_cache_slots: Count = 1_000,
             min(0), fixed,
             "Maximum number of fetch sessions across all cores. A client that gets no session \
@@ -584,8 +583,8 @@ keys! {
             "Memory across all cores for the cache, requests and responses, allocated on demand. \
              If not set, it follows the machine or container: an eighth of its memory, but 64 to \
              384 MiB per core, at least 384 MiB in all, and never more than half of its memory. \
-             It is divided among `odradek.cache.bytes`, `queued.max.request.bytes` and \
-             `odradek.fetch.pinned.bytes`.";
+             Three quarters go to `odradek.cache.bytes`, `queued.max.request.bytes` and \
+             `odradek.fetch.pinned.bytes`, and the rest to requests that are being served.";
         "cores.io.memory.bytes" cores_io_memory_bytes: LimitBytes = -1, range(-1, 1_073_741_824), fixed,
             "Maximum memory that each core keeps in idle disk I/O buffers for reuse, in addition \
              to `cores.memory.bytes`. Nothing is allocated at startup, and unused buffers are \
@@ -594,18 +593,18 @@ keys! {
              rounded down to a power of two.";
         "odradek.cache.bytes" odradek_cache_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for caching the newest records of each partition. -1 means \
-             five eighths of `cores.memory.bytes`.";
+             half of `cores.memory.bytes`.";
         "queued.max.request.bytes" queued_max_request_bytes: LimitBytes = -1, min(-1), fixed,
-            "Memory across all cores for requests above 64 KiB that are being received or are \
-             queued. -1 means an eighth of `cores.memory.bytes`. A request larger than a core's \
-             share waits until no other request uses that share.";
+            "Memory across all cores for Produce requests above 64 KiB, from their arrival until \
+             their records are in the log. -1 means an eighth of `cores.memory.bytes`. Requests \
+             above a quarter of this size are served one at a time, in addition to it.";
         "odradek.fetch.pinned.bytes" odradek_fetch_pinned_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for records in responses that clients have not read yet. -1 \
-             means a quarter of `cores.memory.bytes`.";
+             means an eighth of `cores.memory.bytes`.";
         "odradek.fetch.pinned.connection.bytes" odradek_fetch_pinned_connection_bytes: LimitBytes = -1,
             min(-1), fixed,
             "The part of `odradek.fetch.pinned.bytes` that one connection may hold. -1 means \
-             half of a core's share.";
+             half of it.";
     }
 
     "Logging" {

@@ -20,8 +20,7 @@ use wire::msg::create_topics::{
 use wire::schema::Message;
 
 use crate::conn::ConnCore;
-use crate::core::busyness::Busyness;
-use crate::core::node::{Listening, Node};
+use crate::core::node::{Listening, Node, Resources};
 
 /// A node without logs or metadata, with the settings given as `KEY=VALUE`.
 #[inline]
@@ -32,13 +31,13 @@ pub fn bare_node(cores: usize, settings: &[&str], apis: &'static [ApiKey]) -> Ar
     Arc::new(Node {
         id: BrokerId(1),
         cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
+        resources: Resources::new(&config, cores),
         config,
         apis,
         kraft_version: AtomicI16::new(1),
         decides_alone: AtomicBool::new(true),
         session_has_expired: AtomicBool::new(false),
         cores,
-        busyness: Busyness::new(cores),
         listeners: vec![Listening {
             name: "PLAINTEXT".to_owned(),
             security: ListenerSecurity::Plaintext,

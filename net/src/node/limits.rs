@@ -112,12 +112,12 @@ mod tests {
         let pinned = |cores: usize, sets: &[&str]| {
             let builder = sets.iter().fold(Config::builder(), |builder, set| builder.set(set));
             let config = builder.build().expect("valid");
-            fit_memory(&config, cores, root.path()).core_memory(cores).pinned >> 20
+            fit_memory(&config, cores, root.path()).node_memory().pinned >> 20
         };
-        assert_eq!((pinned(1, &[]), pinned(4, &[])), (96, 96));
-        assert_eq!(pinned(16, &[]), 32, "a 32nd of 16 GiB over all");
-        assert_eq!(pinned(4, &["odradek.fetch.pinned.bytes=67108864"]), 16);
-        assert_eq!(pinned(4, &["cores.memory.bytes=402653184"]), 24);
+        assert_eq!((pinned(1, &[]), pinned(4, &[])), (48, 192));
+        assert_eq!(pinned(16, &[]), 256, "a 64th of 16 GiB");
+        assert_eq!(pinned(4, &["odradek.fetch.pinned.bytes=67108864"]), 64);
+        assert_eq!(pinned(4, &["cores.memory.bytes=402653184"]), 48);
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         cpus = available,
         pinned_to = config::cpus::list(cpus),
         cache_bytes_per_core = memory.cache,
-        request_bytes_per_core = memory.requests,
+        request_bytes = config.node_memory().requests,
         kernel = kernel(),
         "starting"
     );

@@ -122,6 +122,14 @@ pub enum Plant {
     EarlyRetention,
     /// A node's facts list every replica as in sync.
     FullIsr,
+    /// The requests of nodes and of all clients queue for one budget, and keep it while they wait.
+    SharedBudget,
+    /// A Produce request keeps its frame until its records are committed.
+    KeptFrames,
+    /// A request starts although an earlier one of its connection waits for memory.
+    OvertakenRequests,
+    /// An idle partition keeps its last chunk after the cache has stopped counting it.
+    UncountedChunks,
 }
 
 impl Plant {
@@ -166,6 +174,10 @@ impl Plant {
 
     /// Bugs that runs with an operator show.
     pub const OF_OPERATORS: [Self; 3] = [Self::SecondCluster, Self::EarlyRetention, Self::FullIsr];
+
+    /// Bugs that show only when memory budgets are full.
+    pub const OF_PRESSURE: [Self; 4] =
+        [Self::SharedBudget, Self::KeptFrames, Self::OvertakenRequests, Self::UncountedChunks];
 
     /// The other bugs that the simulator finds on a single node.
     pub const ALL: [Self; 20] = [
@@ -249,6 +261,10 @@ impl fmt::Display for Plant {
             Self::SecondCluster => "second-cluster",
             Self::EarlyRetention => "early-retention",
             Self::FullIsr => "full-isr",
+            Self::SharedBudget => "shared-budget",
+            Self::KeptFrames => "kept-frames",
+            Self::OvertakenRequests => "overtaken-requests",
+            Self::UncountedChunks => "uncounted-chunks",
         })
     }
 }

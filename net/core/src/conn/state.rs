@@ -56,6 +56,7 @@ impl ConnCore {
     pub fn new(base: &Rc<Core>) -> Rc<Self> {
         let node = &base.node;
         let share = node.config.core_memory(node.cores);
+        let of_node = node.config.node_memory();
         let frame_bytes_max = size(node.config.socket_request_max_bytes);
         let memory = Memory {
             short_frames: ShortFrames::default(),
@@ -63,7 +64,7 @@ impl ConnCore {
             filling: Budget::new(part(FILLING_BYTES, node.cores)),
             serving: Budget::new(part(SERVING_BYTES, node.cores)),
             probing: Budget::new(part(PROBING_BYTES, node.cores)),
-            large: Budget::new(size(share.requests)),
+            large: Budget::new(size(of_node.requests) / node.cores),
             frame_bytes_max,
         };
         Rc::new(Self {
@@ -72,8 +73,11 @@ impl ConnCore {
             working: Working::new(part(WORKING_BYTES, node.cores)),
             serving_produce: Budget::new(part(SERVING_BYTES, node.cores)),
             working_produce: Working::new(part(WORKING_BYTES, node.cores)),
-            pinned: Pinned::new(size(share.pinned), size(share.pinned_by_connection)),
-            pinned_by_replicas: Pinned::new(size(share.pinned_by_replicas), REPLICA_RESPONSE_MAX),
+            pinned: Pinned::new(
+                size(of_node.pinned) / node.cores,
+                size(of_node.pinned_by_connection),
+            ),
+            pinned_by_replicas: Pinned::new(part(SERVING_BYTES, node.cores), REPLICA_RESPONSE_MAX),
             turn: Budget::new(1),
             writers: Writers::default(),
             tls_buffer: TlsBuffer::default(),

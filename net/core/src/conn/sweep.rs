@@ -19,7 +19,7 @@ pub async fn sweep(core: Rc<ConnCore>) {
             pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
         };
         gauge(&core);
-        core.node.busyness.measure(core.id(), &core.rt);
+        core.node.resources.busyness.measure(core.id(), &core.rt);
         // Killing a connection only wakes its task, so the list does not change during the loop.
         for (_, watch) in core.watches.borrow().iter() {
             watch.tick(timeouts, wanted);

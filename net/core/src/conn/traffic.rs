@@ -39,7 +39,7 @@ impl Traffic {
         if !self.is_decisive(moves) {
             return None;
         }
-        let (own, busyness) = (core.id(), &core.node.busyness);
+        let (own, busyness) = (core.id(), &core.node.resources.busyness);
         busyness.measure(own, &core.rt);
         self.better_home(own, moves).filter(|&to| busyness.admits(own, to))
     }

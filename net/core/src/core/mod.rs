@@ -5,6 +5,7 @@
 //! for each lower layer that it uses, so no layer can reach the state of a higher one.
 
 pub mod authorizer;
+pub mod budgets;
 pub mod busyness;
 pub mod certificates;
 pub mod deadlines;

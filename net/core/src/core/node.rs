@@ -15,6 +15,7 @@ use wire::api_key::ApiKey;
 
 use crate::calls::broker::Published;
 use crate::calls::share_partitions::SessionCount;
+use crate::core::budgets::Budgets;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::events::Events;
@@ -46,8 +47,7 @@ pub struct Node {
     pub session_has_expired: AtomicBool,
     /// The number of cores.
     pub cores: usize,
-    /// How busy each of them is.
-    pub busyness: Busyness,
+    pub resources: Resources,
     /// The bound listeners, in the order of the `listeners` setting.
     pub listeners: Vec<Listening>,
     /// The listeners of `controller.listener.names`. Their indices follow those of
@@ -67,6 +67,19 @@ pub struct Node {
     /// Which other brokers are known to be alive.
     pub probes: Probes,
     pub past: Past,
+}
+
+/// How the cores use the node's CPUs and memory.
+#[derive(Debug)]
+pub struct Resources {
+    pub busyness: Busyness,
+    pub budgets: Budgets,
+}
+
+impl Resources {
+    pub fn new(config: &Config, cores: usize) -> Self {
+        Self { busyness: Busyness::new(cores), budgets: Budgets::new(config, cores) }
+    }
 }
 
 /// The directories that are not in [`Node::dirs`].

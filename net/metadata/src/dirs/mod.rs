@@ -124,7 +124,7 @@ impl Found {
         }
         // The caches and request buffers are still empty, so the journals may use their memory.
         let share = config.core_memory(workers.cores());
-        let memory = (share.cache + share.requests) * workers.cores() as u64;
+        let memory = share.cache * workers.cores() as u64 + config.node_memory().requests;
         let (journals, errors) = Journals::check(rt, workers, by_dir, memory).await;
         let mut roots = Vec::new();
         for root in read {

@@ -15,9 +15,8 @@ use super::{BootError, Purpose, arrive, cluster_id};
 use crate::api;
 use crate::controller::check;
 use crate::controller::duplicate::Starting;
-use crate::core::busyness::Busyness;
 use crate::core::certificates::Outgoing;
-use crate::core::node::{Listening, Node, OtherDirs};
+use crate::core::node::{Listening, Node, OtherDirs, Resources};
 use crate::dirs::{Dirs, Found, Workers, controllers, metadata};
 use crate::peer::Peers;
 use crate::quorum::replay::{Checked, Replayed};
@@ -55,7 +54,7 @@ pub(super) async fn prepare(
         decides_alone: AtomicBool::new(checked.is_alone),
         session_has_expired: AtomicBool::new(false),
         cores: workers.cores(),
-        busyness: Busyness::new(workers.cores()),
+        resources: Resources::new(&config, workers.cores()),
         listeners: listening,
         controller_listeners,
         loggers: purpose.loggers(),

@@ -60,14 +60,14 @@ impl Hosts {
     /// Keeps connections from following the guests to a host.
     pub(super) fn close(&mut self, core: &Core, host: CoreId) {
         self.recent.insert(host);
-        core.node.busyness.set_closed(host, true);
+        core.node.resources.busyness.set_closed(host, true);
     }
 
     /// Opens the cores that were no hosts for a whole round. Connections decide by their past traffic, so
     /// they would still come just after the guests have left.
     pub(super) fn next_round(&mut self, core: &Core, hosts: BTreeSet<CoreId>) {
         for each in core.mesh.cores() {
-            core.node.busyness.set_closed(each, self.recent.contains(&each));
+            core.node.resources.busyness.set_closed(each, self.recent.contains(&each));
         }
         self.recent = hosts;
     }
