@@ -64,9 +64,7 @@ pub fn bare_node(cores: usize, settings: &[&str], apis: &'static [ApiKey]) -> Ar
 /// The bytes that requests and responses use on a core.
 #[inline]
 pub fn frame_bytes(core: &ConnCore) -> usize {
-    let memory = &core.memory;
-    let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
-    budgets.iter().map(|budget| budget.used()).sum::<usize>() + core.working.used()
+    core.memory.frame_bytes() + core.memory.working_bytes()
 }
 
 /// A client's end of one connection.

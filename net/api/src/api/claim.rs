@@ -4,13 +4,19 @@
 //! An array element takes a few bytes on the wire, but hundreds while it is processed. Without a
 //! limit, a frame of 100 MiB could need gigabytes.
 
+use engine::rt::Instant;
+use futures_util::future::LocalBoxFuture;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error::{DecodeError, DecodeFault};
 use wire::schema::{self, Message};
 
 use super::Cx;
-use crate::conn::budget::Working;
+use super::authz::Operation;
+use super::permission::Rule;
+use crate::conn::Order;
+use crate::conn::claim::POLL_PAUSE_MAX;
+use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
 
@@ -45,18 +51,11 @@ impl Cx {
         if copied > BYTES_MAX || elements > ELEMENTS_MAX {
             return false;
         }
-        let bytes = elements * ELEMENT_BYTES + COPIES * copied;
-        let Some(ticket) = self.working().try_acquire(bytes) else { return false };
-        self.claimed.set(Some(ticket));
-        true
-    }
-
-    #[inline]
-    fn working(&self) -> &Working {
-        match self.row.key {
-            ApiKey::Produce => &self.core.conns.working_produce,
-            _ => &self.core.conns.working,
-        }
+        self.claimed.try_set(
+            &self.core.conns,
+            &self.conn,
+            elements * ELEMENT_BYTES + COPIES * copied,
+        )
     }
 
     /// Produce does not copy its records out of the request buffer; other APIs copy names and values.
@@ -73,15 +72,44 @@ impl Cx {
 
     /// Like [`Cx::claim`], for a response of a known size.
     pub async fn claim_bytes(&self, bytes: usize) {
-        // Release the old reservation first: a waiting request must not hold memory that others in
-        // the queue wait for.
-        drop(self.claimed.take());
-        let working = self.working();
-        let ticket = match working.try_acquire(bytes) {
-            Some(ticket) => ticket,
-            None => working.acquire(bytes).await,
+        if !self.claimed.try_set(&self.core.conns, &self.conn, bytes) {
+            self.wait_for_memory(bytes).await;
+        }
+    }
+
+    #[cold]
+    fn wait_for_memory(&self, bytes: usize) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (conns, class) = (&self.core.conns, self.class());
+            // So many elements take long to describe, and a crowd of clients may request them at once.
+            if class == Class::Reads && self.row.order == Order::Ordered {
+                conns.turn.wait(&self.core.rt).await;
+            }
+            self.claimed.wait(conns, &self.conn, class, bytes).await;
+        })
+    }
+
+    /// Whether the request may wait for records until `deadline`. If not, it must respond at once.
+    #[inline]
+    pub(super) fn begin_long_poll(&self, deadline: Instant) -> bool {
+        let may_wait = self.claimed.try_begin_long_poll(&self.core.conns, &self.conn);
+        if !may_wait {
+            self.conn.pause(deadline.min(self.core.rt.now() + POLL_PAUSE_MAX));
+        }
+        may_wait
+    }
+
+    /// The request's class. Those of the nodes need the permission that the request itself needs.
+    pub(super) fn class(&self) -> Class {
+        let is_between_nodes = match self.rule() {
+            // An envelope holds a client's request.
+            Rule::Cluster(Operation::ClusterAction, _) => self.row.key != ApiKey::Envelope,
+            _ => self.row.class == Class::Reads && self.conn.of_replica.get(),
         };
-        self.claimed.replace(Some(ticket));
+        match is_between_nodes && self.admitted().is_ok() && self.is_node() {
+            true => self.row.class.of_nodes(),
+            false => self.row.class,
+        }
     }
 
     /// The limit on array elements in a request. It is high enough to name every existing partition

@@ -1,6 +1,5 @@
 //! The context of a request: what a handler knows about it, and how it responds.
 
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,6 +27,7 @@ use crate::calls::metadata::{Decided, Forward};
 use crate::calls::quorum::GetQuorumLeader;
 use crate::conn::Conn;
 use crate::conn::budget::Ticket;
+use crate::conn::claim::Claim;
 use crate::conn::reply::{Records, Reply, RequestError, Response};
 use crate::controller::ControllerCore;
 use crate::controller::link::{self, ControllerLink};
@@ -52,7 +52,7 @@ pub struct Cx {
     /// When the request was read.
     pub started: Instant,
     /// Memory reserved for processing the request. It stays reserved until the response is sent.
-    pub claimed: Cell<Option<Ticket>>,
+    pub claimed: Claim,
 }
 
 impl Cx {
@@ -121,7 +121,7 @@ impl Cx {
             core: Rc::clone(&self.core),
             conn: Rc::clone(&self.conn),
             client_id: Rc::clone(&self.client_id),
-            claimed: Cell::new(None),
+            claimed: Claim::default(),
             ..*self
         }
     }

@@ -14,9 +14,10 @@
 //!    The response may borrow from the request, from an image held in a local, or from any local:
 //!    [`Cx::reply`] encodes it before the handler returns. A field that the version lacks is
 //!    dropped or rejected by the schema, not by the handler.
-//! 3. The row in `table.rs`: `Xxx: cold xxx(XxxRequest) ordered, needs(cluster(Alter)), budget(64 KiB);`.
+//! 3. The row in `table.rs`: `Xxx: cold xxx(XxxRequest) ordered, needs(cluster(Alter)), budget(Admin, 64 KiB);`.
 //!    It drives ApiVersions, the version and [`permission`] checks, the request order, the memory
-//!    charge and the hostile-input tests. Broker listeners serve the API, unless `on(Controllers)`
+//!    charge and the hostile-input tests. Choose the [`Class`] by what the handler may wait for.
+//!    Broker listeners serve the API, unless `on(Controllers)`
 //!    or `on(Both)` says otherwise; `forwarded(ByDispatcher)` makes brokers forward it. The
 //!    dispatcher checks a permission on the cluster before the handler runs, and builds the error
 //!    response in `net/cold_api/src/api/reject.rs`: add a line there.
@@ -44,7 +45,8 @@
 //! **Rules.** Never hold a borrow of shared state across an await. Nothing is unbounded: a response
 //! is bounded by the request's size or by a configured limit, and its memory is reserved before it
 //! is built ([`Cx::claim`]). A handler is never dropped half way, so it need not be cancellation
-//! safe. A handler that long-polls must also wake on [`Cx::hurried`].
+//! safe. A handler that long-polls must call [`Cx::begin_long_poll`] first, and also wake on
+//! [`Cx::hurried`].
 
 pub mod authz;
 mod claim;
@@ -86,6 +88,7 @@ use self::permission::Permission;
 pub use self::state::{ApiCore, ColdCode, ServingFloor};
 pub use self::table::{KEYS, TABLE};
 use crate::conn::Order;
+use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -105,6 +108,8 @@ pub struct Row {
     /// Whether the dispatcher may have to forward or reject the request on a broker listener
     /// (`gate` in `net/cold_api`). Precomputed, because every Produce and Fetch checks it.
     is_gated: bool,
+    /// What the handler may wait for, which decides the budgets of a client's request.
+    class: Class,
     /// Memory that the handler may use besides the request's buffer. It is reserved while the handler runs.
     pub(crate) budget_bytes: usize,
 }

@@ -1,10 +1,8 @@
 //! A received request: a frame with its header decoded and its row of the API table looked up.
 
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
 
 use engine::rt::Arguments;
 use wire::api_key::ApiKey;
@@ -13,13 +11,14 @@ use wire::error::DecodeFault;
 use wire::header::RequestHeader;
 
 use super::ApiCore;
-use super::Cx;
 use super::throttle::Meter;
-use crate::conn::budget::BudgetWait;
+use super::{Cx, Row, TABLE};
+use crate::conn::budget::Ticket;
+use crate::conn::claim::Claim;
+use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 use crate::conn::service::{Request, Service};
-use crate::conn::watch::Kinds;
 use crate::conn::{Conn, ConnCore, Order};
 
 /// A request that has not started.
@@ -27,8 +26,6 @@ use crate::conn::{Conn, ConnCore, Order};
 pub struct ApiRequest {
     cx: Cx,
     frame: Frame,
-    /// Set while the request waits until its bytes fit into the core's memory budget.
-    turn: Option<Box<BudgetWait>>,
     /// Whether the request is above 64 KiB. Memory for its full size was then reserved while it was read.
     large: bool,
 }
@@ -43,6 +40,25 @@ impl Service for ApiCore {
     #[inline]
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, RequestError> {
         ApiRequest::read(self, conn, frame)
+    }
+
+    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, key: i16, version: i16) -> (Order, Class) {
+        let is_announced = |row: &&Row| row.key.key() == key && row.is_on(conn.for_controllers);
+        // A frame without a row is rejected when it has arrived.
+        let Some(row) = TABLE.iter().find(is_announced).filter(|_| !conn.is_bare()) else {
+            return (Order::Ordered, Class::Reads);
+        };
+        let cx = Cx {
+            core: Rc::clone(self),
+            conn: Rc::clone(conn),
+            row,
+            version,
+            correlation_id: 0,
+            client_id: conn.last_client_id(),
+            started: self.rt.now(),
+            claimed: Claim::default(),
+        };
+        (row.order, cx.class())
     }
 
     fn closed(&self, conn: &Conn) {
@@ -79,12 +95,12 @@ impl ApiRequest {
             correlation_id: header.correlation_id,
             client_id: conn.intern_client_id(header.client_id.unwrap_or_default()),
             started: core.rt.now(),
-            claimed: Cell::new(None),
+            claimed: Claim::default(),
         };
         let body = frame.bytes.subslice_of(cur.rest());
         frame.bytes = body;
         let large = frame.ticket.is_some();
-        Ok(Self { cx, frame, turn: None, large })
+        Ok(Self { cx, frame, large })
     }
 
     /// A raw SASL message without a request header, as sent after SaslHandshake v0.
@@ -98,10 +114,10 @@ impl ApiRequest {
             correlation_id: 0,
             client_id: conn.intern_client_id(""),
             started: core.rt.now(),
-            claimed: Cell::new(None),
+            claimed: Claim::default(),
         };
         let large = frame.ticket.is_some();
-        Self { cx, frame, turn: None, large }
+        Self { cx, frame, large }
     }
 }
 
@@ -118,28 +134,18 @@ impl Request for ApiRequest {
         self.large
     }
 
-    fn keeps(&self) -> Kinds {
-        Kinds { large: self.large, ..Kinds::default() }
+    fn class(&self) -> Class {
+        self.cx.class()
     }
 
     #[inline]
-    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let serving = match self.cx.row.key {
-            ApiKey::Produce => &self.cx.core.conns.serving_produce,
-            _ => &self.cx.core.conns.memory.serving,
-        };
-        let bytes = self.frame.bytes.len() + self.cx.row.budget_bytes;
-        if self.frame.ticket.is_none() && self.turn.is_none() {
-            self.frame.ticket = serving.try_acquire(bytes);
-        }
-        if self.frame.ticket.is_some() {
-            return Poll::Ready(());
-        }
-        let turn = self.turn.get_or_insert_with(|| Box::new(serving.acquire(bytes)));
-        std::pin::Pin::new(turn).poll(cx).map(|ticket| {
-            self.frame.ticket = Some(ticket);
-            self.turn = None;
-        })
+    fn start_bytes(&self) -> usize {
+        self.cx.row.budget_bytes + if self.large { 0 } else { self.frame.bytes.len() }
+    }
+
+    #[inline]
+    fn admit(&mut self, ticket: Ticket) {
+        self.cx.claimed.begin(ticket);
     }
 
     #[inline]

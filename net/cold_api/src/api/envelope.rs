@@ -2,7 +2,6 @@
 //! client's principal, as if the client had sent it directly, and the response is returned in the
 //! envelope.
 
-use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
@@ -36,6 +35,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         // authorization error would reach the client, which would give up.
         return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
+    // The client's request reserves its own memory, from the same budget.
+    drop(cx.claimed.take());
     let reply = match super::intercept(&inner, &body).await {
         Some(reply) => reply,
         None => super::handle(inner, body).await,
@@ -88,7 +89,7 @@ fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Fr
         correlation_id: header.correlation_id,
         client_id,
         started: cx.started,
-        claimed: Cell::new(None),
+        claimed: Default::default(),
     };
     Ok((inner, Frame { bytes: frame.bytes.subslice_of(cur.rest()), ticket: None }))
 }

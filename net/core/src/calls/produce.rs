@@ -1,5 +1,6 @@
 //! The call that appends the batches of a Produce request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::batch::validate::RecordError;
@@ -17,7 +18,12 @@ pub struct ProduceCall {
     pub parts: Parts<ProducePart>,
     /// The transaction that the records belong to. Boxed, as most belong to none.
     pub txn: Option<Box<ProducingTxn>>,
+    /// Set if the records are in a large frame. The owner drops it once they are appended.
+    pub frame: Option<FrameInUse>,
 }
+
+/// Its reference count tells the connection's core whether any owner core still needs the frame.
+pub type FrameInUse = Arc<()>;
 
 /// One partition's batches.
 #[derive(Clone)]

@@ -1,238 +1,245 @@
-//! Memory budgets of one core for requests and responses. Reservations ("tickets") are granted
-//! first come, first served.
+//! One core's part of a memory budget of the node. Reservations ("tickets") are granted first come, first
+//! served.
 //!
-//! A [`Budget`] is a number of bytes. A task requests a [`Ticket`] for the full size it needs, and
-//! waits in a queue. Dropping a ticket, even one that still waits, returns its bytes. The queue is
-//! strictly ordered, so small frames cannot starve a large one.
+//! A task requests a [`Ticket`] for the full size it needs, and waits in a queue. Dropping a ticket, even one
+//! that still waits, returns its bytes. The queue is strictly ordered, so small requests cannot starve a
+//! larger one. A reservation above a quarter of the node's limit would stop that queue until nearly all
+//! holders are done. So it waits in a second queue, which the whole node serves one at a time.
 //!
-//! A core has one budget per kind of memory, so that a task stuck holding one kind does not block
-//! tasks that need another:
-//!
-//! ```text
-//! filling    buffers that small frames arrive in          ┐
-//! probing    the first 64 KiB of larger ones              ├ super::read::Memory
-//! large      frames above 64 KiB, until they are served   │
-//! serving    small frames while they are served           ┘
-//! working    decoded requests, and responses until they are sent (small, large)
-//! pinned     cache memory held by the records of unsent responses (small, large)
-//! ```
-//!
-//! A task that holds one kind of memory and waits for another must acquire them in this order, top
-//! to bottom. Memory held while waiting for the peer is reclaimed when others need it
-//! ([`super::watch`]).
+//! [`super::memory`] has the budgets of a core, and says which request takes which.
+
+mod holdings;
+mod pinned;
+mod supply;
+#[cfg(test)]
+mod tests;
+mod waits;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
+use engine::rt::Rt;
 use smallvec::SmallVec;
 
-/// A number of bytes that tasks share. Lives on one core.
-#[derive(Debug)]
+pub use self::holdings::{BudgetSet, Holdings};
+pub use self::pinned::{PRESSED_BYTES, Pinned};
+use self::supply::Supply;
+use self::waits::Waits;
+use crate::core::budgets::{BudgetId, Pool, Usage};
+
+/// A number of bytes that the tasks of one core share.
 pub struct Budget {
-    total: usize,
+    id: BudgetId,
     used: Cell<usize>,
+    supply: Supply,
+    size: Size,
     next_turn: Cell<u64>,
     line: RefCell<VecDeque<Waiting>>,
+    waits: Waits,
+    /// Whether a task checks the pool for this core's credit.
+    is_polled: Cell<bool>,
+    rt: Rt,
+}
+
+/// Which reservations a budget takes. Each of the two refers to the other.
+enum Size {
+    Usual { bytes_max: usize, oversized: Rc<Budget> },
+    Oversized { usual: Weak<Budget> },
 }
 
 /// A reservation of bytes from a budget. Dropping it returns the bytes.
-#[derive(Debug)]
 pub struct Ticket {
     budget: Rc<Budget>,
     bytes: usize,
-}
-
-/// The budget for cache memory that unsent responses pin on one core.
-///
-/// While memory is plentiful, a response may reserve up to a quarter of the free part, within its
-/// connection's limit, so that no consumer uses it all. When memory is short, responses queue and
-/// get one batch each. Small responses have their own reserve, so a consumer of a quiet topic never
-/// waits behind consumers of busy ones. A client that does not read its response while others wait
-/// for the memory is disconnected ([`super::watch`]).
-#[derive(Debug)]
-pub struct Pinned {
-    large: Rc<Budget>,
-    small: Rc<Budget>,
-    by_connection: usize,
-}
-
-/// The budget for memory that requests need on one core beyond their frames, and for their
-/// responses until sent. Small requests have a reserve, as with [`Pinned`].
-#[derive(Debug)]
-pub struct Working {
-    large: Rc<Budget>,
-    small: Rc<Budget>,
+    holder: Rc<Holdings>,
 }
 
 /// A future that resolves to a ticket once it is first in the queue and the bytes are free.
-#[derive(Debug)]
 pub struct BudgetWait {
     budget: Rc<Budget>,
     bytes: usize,
+    holder: Rc<Holdings>,
     /// The position in the queue; `None` before the first poll and after the grant.
     turn: Option<u64>,
 }
 
-#[derive(Debug)]
 struct Waiting {
     turn: u64,
     bytes: usize,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    Waiting(Waker),
-    /// The reservation is granted and counts as used, although the waiting task has not collected it yet.
-    Granted,
+    holder: Rc<Holdings>,
+    /// `None` once the reservation is granted. It then counts as used, although its task has not collected it.
+    waker: Option<Waker>,
 }
 
 impl Budget {
-    /// A budget of `total` bytes. A reservation larger than `total` is granted once all others are
-    /// released, so an oversized request is served alone rather than rejected.
-    pub fn new(total: usize) -> Rc<Self> {
-        assert!(total > 0, "a budget must not be empty");
-        Rc::new(Self {
-            total,
+    /// This core's part of `pool`. `oversized` is a pool without bytes.
+    pub(super) fn new(rt: &Rt, id: BudgetId, pool: &Arc<Pool>, oversized: &Arc<Pool>) -> Rc<Self> {
+        let part = |pool: &Arc<Pool>, size| Self {
+            id,
             used: Cell::new(0),
+            supply: Supply::new(pool, rt.core()),
+            size,
             next_turn: Cell::new(0),
             line: RefCell::default(),
+            waits: Waits::default(),
+            is_polled: Cell::new(false),
+            rt: rt.clone(),
+        };
+        Rc::new_cyclic(|usual| {
+            let oversized = Rc::new(part(oversized, Size::Oversized { usual: usual.clone() }));
+            part(pool, Size::Usual { bytes_max: pool.limit() / 4, oversized })
         })
+    }
+
+    pub fn id(&self) -> BudgetId {
+        self.id
+    }
+
+    /// The largest reservation that is not oversized.
+    pub fn usual_bytes_max(&self) -> usize {
+        self.supply.pool().limit() / 4
     }
 
     /// Joins the queue to reserve `bytes`.
-    pub fn acquire(self: &Rc<Self>, bytes: usize) -> BudgetWait {
-        BudgetWait { budget: Rc::clone(self), bytes, turn: None }
+    pub fn acquire(self: &Rc<Self>, bytes: usize, holder: &Rc<Holdings>) -> BudgetWait {
+        let budget = Rc::clone(self.for_size(bytes));
+        BudgetWait { budget, bytes, holder: Rc::clone(holder), turn: None }
     }
 
-    /// Reserves `bytes` without waiting; `None` if they are not free or other tasks are queued.
+    /// Reserves `bytes` without waiting; `None` if they are not free, or other tasks are queued. It never
+    /// exceeds the limit, so an oversized reservation needs [`Budget::acquire`].
     #[inline]
-    pub fn try_acquire(self: &Rc<Self>, bytes: usize) -> Option<Ticket> {
-        (self.line.borrow().is_empty() && self.fits(bytes)).then(|| {
-            self.take(bytes);
-            Ticket { budget: Rc::clone(self), bytes }
-        })
+    pub fn try_acquire(self: &Rc<Self>, bytes: usize, holder: &Rc<Holdings>) -> Option<Ticket> {
+        let fits = self.line.borrow().is_empty() && self.supply.covers(self.used.get() + bytes);
+        fits.then(|| self.ticket(bytes, holder))
     }
 
-    /// Bytes held now.
+    /// Reserves `bytes` even beyond the limit, for memory that has another bound.
+    #[inline]
+    pub fn force(self: &Rc<Self>, bytes: usize, holder: &Rc<Holdings>) -> Ticket {
+        self.supply.force(self.used.get() + bytes);
+        self.ticket(bytes, holder)
+    }
+
+    /// Bytes held now on this core.
     pub fn used(&self) -> usize {
-        self.used.get()
+        self.used.get() + self.oversized().map_or(0, |it| it.used.get())
     }
 
-    /// Whether a task is queued. Holders that make no progress must then release their memory.
-    pub(crate) fn contended(&self) -> bool {
-        self.line.borrow().iter().any(|waiting| matches!(waiting.state, State::Waiting(_)))
+    /// Records that a request had to do without this budget, instead of waiting for it.
+    pub fn note_rejection(&self) {
+        self.waits.note_rejection();
+    }
+
+    /// Whether others want the memory, on any core. Holders that make no progress must then release it.
+    pub(crate) fn is_wanted(&self) -> bool {
+        let pool = self.supply.pool();
+        pool.has_queue()
+            || self.waits.has_rejected()
+            || self.oversized().is_some_and(|it| it.is_wanted() || pool.lent() > pool.limit())
+    }
+
+    /// Called once a second. Returns unused bytes to the node, and what to report.
+    pub(crate) fn tick(&self, interval: Duration) -> Usage {
+        self.supply.release_idle(self.used.get());
+        let mut usage = self.waits.tick(self.rt.now(), interval);
+        usage.used = self.used.get() as u64;
+        if let Some(more) = self.oversized().map(|it| it.tick(interval)) {
+            usage.used += more.used;
+            usage.waiting += more.waiting;
+            usage.waited += more.waited;
+            usage.full_for = usage.full_for.max(more.full_for);
+        }
+        usage
+    }
+
+    fn oversized(&self) -> Option<&Rc<Self>> {
+        match &self.size {
+            Size::Usual { oversized, .. } => Some(oversized),
+            Size::Oversized { .. } => None,
+        }
+    }
+
+    fn for_size(self: &Rc<Self>, bytes: usize) -> &Rc<Self> {
+        match &self.size {
+            Size::Usual { bytes_max, oversized } if bytes > *bytes_max => oversized,
+            _ => self,
+        }
     }
 
     #[inline]
-    fn fits(&self, bytes: usize) -> bool {
-        self.used.get() == 0 || self.used.get() + bytes <= self.total
+    fn ticket(self: &Rc<Self>, bytes: usize, holder: &Rc<Holdings>) -> Ticket {
+        self.take(bytes, holder);
+        Ticket { budget: Rc::clone(self), bytes, holder: Rc::clone(holder) }
     }
 
     #[inline]
-    fn take(&self, bytes: usize) {
+    fn take(&self, bytes: usize, holder: &Holdings) {
         self.used.set(self.used.get() + bytes);
+        holder.add(self.id, bytes);
     }
 
     #[inline]
-    fn give_back(&self, bytes: usize) {
-        self.used.set(self.used.get().checked_sub(bytes).expect("a ticket is given back once"));
-        if !self.line.borrow().is_empty() {
+    fn give_back(&self, bytes: usize, holder: &Holdings) {
+        let used = self.used.get().checked_sub(bytes).expect("a ticket is given back once");
+        self.used.set(used);
+        holder.subtract(self.id, bytes);
+        self.supply.release(used);
+        if self.waits.count() > 0 {
             self.grant();
         }
     }
 
-    /// Grants the waiting reservations, in order, for as long as enough bytes are free.
+    /// Grants the waiting reservations in order, for as long as the node has the bytes.
+    #[inline(never)]
     fn grant(&self) {
         let mut woken = SmallVec::<[Waker; 4]>::new();
-        for waiting in self.line.borrow_mut().iter_mut() {
-            let State::Waiting(waker) = &waiting.state else { continue };
-            if !self.fits(waiting.bytes) {
+        let mut line = self.line.borrow_mut();
+        let first = line.len() - self.waits.count();
+        for at in first..line.len() {
+            let (used, bytes) = (self.used.get(), line[at].bytes);
+            if !self.supply.covers_in_turn(used, line.range(at..).map(|it| it.bytes)) {
                 break;
             }
-            woken.push(waker.clone());
-            self.take(waiting.bytes);
-            waiting.state = State::Granted;
+            self.take(bytes, &line[at].holder);
+            woken.extend(line[at].waker.take());
+        }
+        drop(line);
+        if !woken.is_empty() {
+            self.waits.set_count(self.rt.now(), self.waits.count() - woken.len());
+        }
+        if self.waits.count() == 0 {
+            self.supply.leave_queue(self.used.get());
         }
         woken.into_iter().for_each(Waker::wake);
     }
-}
 
-impl Pinned {
-    /// A budget of `total` bytes, of which one connection may reserve `by_connection`.
-    pub fn new(total: usize, by_connection: usize) -> Self {
-        let small = (total / PINNED_RESERVE).max(1);
-        Self {
-            large: Budget::new((total - small).max(1)),
-            small: Budget::new(small),
-            by_connection,
+    /// Other cores do not wake this one when they return bytes, so a task collects them while requests wait.
+    fn poll_pool(self: &Rc<Self>) {
+        if self.supply.pool().cores() == 1 || self.is_polled.replace(true) {
+            return;
         }
-    }
-
-    /// The bytes that one connection may pin.
-    pub fn by_connection(&self) -> usize {
-        self.by_connection
-    }
-
-    /// Reserves memory for a response of up to `bytes_max`, without waiting. Reserves less when
-    /// memory runs low, and returns `None` when it is exhausted.
-    pub fn try_acquire(&self, bytes_max: usize) -> Option<Ticket> {
-        let free = self.large.total.saturating_sub(self.large.used());
-        let share = (free / PINNED_SHARE).max(PRESSED_BYTES);
-        self.large.try_acquire(bytes_max.min(share))
-    }
-
-    /// Queues for the memory of a response whose size is known.
-    pub fn acquire(&self, bytes: usize) -> BudgetWait {
-        if bytes <= SMALL_RESPONSE { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
-    }
-
-    /// Bytes held now.
-    pub fn used(&self) -> usize {
-        self.large.used() + self.small.used()
-    }
-
-    /// Whether responses are waiting for other responses to be sent.
-    pub(crate) fn contended(&self) -> bool {
-        self.large.contended() || self.small.contended()
-    }
-}
-
-impl Working {
-    /// A budget of `total` bytes.
-    pub fn new(total: usize) -> Self {
-        let small = (total / WORKING_RESERVE).max(1);
-        Self { large: Budget::new((total - small).max(1)), small: Budget::new(small) }
-    }
-
-    /// Queues for the working memory of a request.
-    pub fn acquire(&self, bytes: usize) -> BudgetWait {
-        self.budget_for(bytes).acquire(bytes)
-    }
-
-    /// As [`Budget::try_acquire`].
-    #[inline]
-    pub fn try_acquire(&self, bytes: usize) -> Option<Ticket> {
-        self.budget_for(bytes).try_acquire(bytes)
-    }
-
-    #[inline]
-    fn budget_for(&self, bytes: usize) -> &Rc<Budget> {
-        if bytes <= SMALL_WORK { &self.small } else { &self.large }
-    }
-
-    /// Bytes held now.
-    pub fn used(&self) -> usize {
-        self.large.used() + self.small.used()
-    }
-
-    /// Whether requests are waiting for other requests to finish.
-    pub(crate) fn contended(&self) -> bool {
-        self.large.contended() || self.small.contended()
+        let budget = Rc::clone(self);
+        let task = async move {
+            let mut pause = POLL_MIN;
+            loop {
+                budget.rt.sleep(pause).await;
+                let before = budget.waits.count();
+                if before == 0 {
+                    return budget.is_polled.set(false);
+                }
+                budget.grant();
+                let has_granted = budget.waits.count() < before;
+                pause = if has_granted { POLL_MIN } else { (pause * 2).min(POLL_MAX) };
+            }
+        };
+        self.rt.spawn("budget", task).detach();
     }
 }
 
@@ -242,19 +249,79 @@ impl Ticket {
         self.bytes
     }
 
+    pub fn budget(&self) -> BudgetId {
+        self.budget.id
+    }
+
     /// Changes the reservation to `bytes`. Growing never waits, because the memory is already in
     /// use; later reservations wait longer instead.
     #[inline]
     pub fn resize(&mut self, bytes: usize) {
-        self.budget.take(bytes);
-        self.budget.give_back(std::mem::replace(&mut self.bytes, bytes));
+        let budget = &self.budget;
+        if let Some(more) = bytes.checked_sub(self.bytes) {
+            budget.supply.force(budget.used.get() + more);
+            budget.take(more, &self.holder);
+        } else if let Size::Oversized { usual } = &budget.size {
+            return self.shrink_oversized(usual.upgrade(), bytes);
+        } else {
+            budget.give_back(self.bytes - bytes, &self.holder);
+        }
+        self.bytes = bytes;
+    }
+
+    /// Like [`Ticket::resize`], but grows only into bytes that are free.
+    pub fn try_resize(&mut self, bytes: usize) -> bool {
+        let budget = &self.budget;
+        let can = bytes <= self.bytes
+            || Rc::ptr_eq(budget.for_size(bytes), budget)
+                && budget.supply.covers(budget.used.get() + bytes - self.bytes);
+        if can {
+            self.resize(bytes);
+        }
+        can
+    }
+
+    /// Makes way for the next oversized reservation, if the rest is small enough for the usual ones.
+    #[cold]
+    fn shrink_oversized(&mut self, usual: Option<Rc<Budget>>, bytes: usize) {
+        match usual.filter(|usual| bytes <= usual.usual_bytes_max()) {
+            Some(usual) => *self = usual.force(bytes, &self.holder),
+            None => {
+                let less = std::mem::replace(&mut self.bytes, bytes) - bytes;
+                self.budget.give_back(less, &self.holder);
+            }
+        }
     }
 }
 
 impl Drop for Ticket {
     #[inline]
     fn drop(&mut self) {
-        self.budget.give_back(self.bytes);
+        self.budget.give_back(self.bytes, &self.holder);
+    }
+}
+
+impl std::fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} bytes of {}", self.bytes, self.budget.id.name())
+    }
+}
+
+impl BudgetWait {
+    pub fn budget(&self) -> BudgetId {
+        self.budget.id
+    }
+
+    fn join_line(&mut self, waker: &Waker) -> u64 {
+        let budget = &self.budget;
+        let turn = budget.next_turn.replace(budget.next_turn.get() + 1);
+        let (bytes, holder, waker) = (self.bytes, Rc::clone(&self.holder), Some(waker.clone()));
+        budget.line.borrow_mut().push_back(Waiting { turn, bytes, holder, waker });
+        budget.waits.set_count(budget.rt.now(), budget.waits.count() + 1);
+        if budget.waits.count() == 1 {
+            budget.grant();
+        }
+        *self.turn.insert(turn)
     }
 }
 
@@ -263,150 +330,52 @@ impl Future for BudgetWait {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ticket> {
         let this = &mut *self;
-        let Some(turn) = this.turn else {
-            if let Some(ticket) = this.budget.try_acquire(this.bytes) {
-                return Poll::Ready(ticket);
-            }
-            let turn = this.budget.next_turn.get();
-            this.budget.next_turn.set(turn + 1);
-            let state = State::Waiting(cx.waker().clone());
-            this.budget.line.borrow_mut().push_back(Waiting { turn, bytes: this.bytes, state });
-            this.turn = Some(turn);
-            return Poll::Pending;
+        let turn = match this.turn {
+            Some(turn) => turn,
+            None => match this.budget.try_acquire(this.bytes, &this.holder) {
+                Some(ticket) => return Poll::Ready(ticket),
+                None => this.join_line(cx.waker()),
+            },
         };
         let mut line = this.budget.line.borrow_mut();
-        let place = index_of(&line, turn);
-        match &mut line[place].state {
-            State::Waiting(waker) => {
-                waker.clone_from(cx.waker());
-                Poll::Pending
-            }
-            State::Granted => {
-                line.remove(place);
-                this.turn = None;
-                Poll::Ready(Ticket { budget: Rc::clone(&this.budget), bytes: this.bytes })
-            }
+        let index = index_of(&line, turn);
+        if let Some(waker) = &mut line[index].waker {
+            waker.clone_from(cx.waker());
+            drop(line);
+            this.budget.poll_pool();
+            return Poll::Pending;
         }
+        let Waiting { bytes, holder, .. } = line.remove(index).expect("it was just found");
+        this.turn = None;
+        Poll::Ready(Ticket { budget: Rc::clone(&this.budget), bytes, holder })
     }
 }
 
 impl Drop for BudgetWait {
     fn drop(&mut self) {
         let Some(turn) = self.turn else { return };
+        let budget = &self.budget;
         let left = {
-            let mut line = self.budget.line.borrow_mut();
-            let place = index_of(&line, turn);
-            line.remove(place).expect("the place was just found")
+            let mut line = budget.line.borrow_mut();
+            let index = index_of(&line, turn);
+            line.remove(index).expect("it was just found")
         };
-        match left.state {
-            State::Granted => self.budget.give_back(left.bytes),
-            // The next waiter may fit where this one did not.
-            State::Waiting(_) => self.budget.grant(),
+        if left.waker.is_none() {
+            return budget.give_back(left.bytes, &left.holder);
         }
+        budget.waits.set_count(budget.rt.now(), budget.waits.count() - 1);
+        // The next waiter may fit where this one did not.
+        budget.grant();
     }
 }
 
 /// The queue position of the waiter numbered `turn`. Waiters are appended with rising numbers, so
-/// the queue is sorted.
+/// the queue is sorted. Those with a grant are at its front.
 fn index_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
     line.binary_search_by_key(&turn, |waiting| waiting.turn)
         .expect("in line until taken or dropped")
 }
 
-/// The size limit of a response while memory is short, unless its first batch is larger. Equals the
-/// default of `message.max.bytes`.
-pub const PRESSED_BYTES: usize = 1 << 20;
-/// Responses up to this size, typical for a quiet topic, use the memory set aside for small responses.
-const SMALL_RESPONSE: usize = 64 << 10;
-/// Requests that need up to this much (about 100 partitions) use the memory set aside for small requests.
-const SMALL_WORK: usize = 64 << 10;
-/// The reserve for small requests is the total divided by this.
-const WORKING_RESERVE: usize = 2;
-/// The reserve for small responses is the total divided by this.
-const PINNED_RESERVE: usize = 8;
-/// One response may reserve at most the free memory divided by this.
-const PINNED_SHARE: usize = 4;
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn bytes_come_back_when_a_ticket_is_dropped() {
-        let budget = Budget::new(100);
-        let first = budget.try_acquire(60).expect("free");
-        assert!(budget.try_acquire(60).is_none());
-        drop(first);
-        assert_eq!(budget.used(), 0);
-        assert!(budget.try_acquire(60).is_some());
-    }
-
-    #[test]
-    fn the_line_is_strict() {
-        let budget = Budget::new(100);
-        let held = budget.try_acquire(50).expect("free");
-        let mut large = budget.acquire(80);
-        assert!((&mut large).now_or_never().is_none());
-        let mut small = budget.acquire(10);
-        assert!((&mut small).now_or_never().is_none(), "would fit, but is behind the large one");
-        assert!(budget.try_acquire(1).is_none(), "nobody overtakes the line");
-        assert!(budget.contended());
-        drop(held);
-        let large = (&mut large).now_or_never().expect("granted");
-        let small = (&mut small).now_or_never().expect("granted");
-        assert!(!budget.contended());
-        assert_eq!(budget.used(), 90);
-        drop((large, small));
-        assert_eq!(budget.used(), 0);
-    }
-
-    #[test]
-    fn leaving_the_line_lets_the_next_one_in() {
-        let budget = Budget::new(100);
-        let _held = budget.try_acquire(50).expect("free");
-        let mut large = budget.acquire(80);
-        let mut small = budget.acquire(10);
-        assert!((&mut large).now_or_never().is_none());
-        assert!((&mut small).now_or_never().is_none());
-        drop(large);
-        assert!((&mut small).now_or_never().is_some());
-    }
-
-    #[test]
-    fn a_grant_that_nobody_took_is_given_back() {
-        let budget = Budget::new(100);
-        let held = budget.try_acquire(100).expect("free");
-        let mut waiting = budget.acquire(100);
-        assert!((&mut waiting).now_or_never().is_none());
-        drop(held);
-        assert_eq!(budget.used(), 100, "granted, not yet taken");
-        drop(waiting);
-        assert_eq!(budget.used(), 0);
-    }
-
-    #[test]
-    fn a_ticket_follows_what_is_really_held() {
-        let budget = Budget::new(100);
-        let mut ticket = budget.try_acquire(80).expect("free");
-        let mut waiting = budget.acquire(60);
-        assert!((&mut waiting).now_or_never().is_none());
-        ticket.resize(30);
-        assert!((&mut waiting).now_or_never().is_some());
-        ticket.resize(200);
-        assert_eq!(budget.used(), 200);
-        drop(ticket);
-        assert_eq!(budget.used(), 0);
-    }
-
-    #[test]
-    fn more_than_the_budget_is_granted_alone() {
-        let budget = Budget::new(100);
-        let held = budget.try_acquire(1).expect("free");
-        assert!(budget.try_acquire(1000).is_none());
-        drop(held);
-        let _whole = budget.try_acquire(1000).expect("alone");
-        assert!(budget.try_acquire(1).is_none());
-    }
-}
+/// The range of pauses between two checks of the pool.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(8);

@@ -21,9 +21,6 @@ pub enum CloseReason {
     /// The peer stopped sending in the middle of a request.
     #[error("stopped sending in the middle of a request")]
     StalledFrame,
-    /// The connection timed out waiting for a buffer to receive its request in.
-    #[error("timed out waiting for a buffer for its request: too many connections send at once")]
-    NoMemory,
     /// The peer did not read its response.
     #[error("did not read its response within odradek.response.progress.timeout.ms")]
     SlowReader,
@@ -74,7 +71,6 @@ impl CloseReason {
             // Load balancers and other nodes check a port by connecting to it.
             Self::NoTls(NoTls::Closed | NoTls::Broken(_)) => Severity::Quiet,
             Self::StalledFrame
-            | Self::NoMemory
             | Self::SlowReader
             | Self::BadPrefix(_)
             | Self::NoTls(_)

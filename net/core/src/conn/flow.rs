@@ -14,6 +14,7 @@ use engine::ids::CoreId;
 use engine::rt::{Instant, Timer};
 use smallvec::SmallVec;
 
+use super::admission::Admission;
 use super::close::CloseReason;
 use super::lane::{Lane, Order};
 use super::read::{ReadEnd, Reader};
@@ -47,14 +48,15 @@ pub(super) async fn run<S: Service>(
         reader: Some(reader),
         receiving: None,
         next: None,
-        lane: Lane::new(IN_FLIGHT_MAX),
+        admission: Admission::default(),
+        lane: Lane::new(IN_FLIGHT_MAX, conn.watch.holdings()),
         ended: None,
         deaf: false,
         destination: None,
         unmuting: None,
     };
     let outcome = flow.run(S::Request::serve, Reader::fill).await;
-    drop(flow.receiving.take());
+    drop((flow.receiving.take(), flow.next.take(), std::mem::take(&mut flow.admission)));
     let Flow { stream, lane, reader, .. } = flow;
     let reason = match (outcome, reader) {
         (Ok(to), Some(reader)) => {
@@ -94,6 +96,7 @@ struct Flow<'a, S: Service, F> {
     receiving: Option<Box<Reader>>,
     /// A request that has arrived but may not start yet.
     next: Option<S::Request>,
+    admission: Admission,
     lane: Lane<F>,
     /// Set, with the reason, once nothing more will be received.
     ended: Option<CloseReason>,
@@ -167,22 +170,23 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                 Event::Move(to) => return Ok(to),
                 Event::Turn => 0,
             };
-            // The core polls its sockets and disks only when no task can run. If all connections with a
-            // backlog of requests could, every step of other clients would wait for a request of each.
-            let _turn = match &self.next {
+            let takes_turn = match &self.next {
                 None => {
                     backlog = Backlog::default();
-                    None
+                    false
                 }
                 // Producers with `acks=all` would wait with a follower.
-                Some(_) if self.conn.of_replica.get() => None,
+                Some(_) if self.conn.of_replica.get() => false,
                 Some(next) if next.order() != Order::Pipelined && self.lane.is_empty() => {
                     backlog.count(sent_bytes);
-                    if backlog.is_short() { None } else { Some(self.core.turn.acquire(1).await) }
+                    !backlog.is_short()
                 }
-                Some(_) => None,
+                Some(_) => false,
             };
-            self.core.rt.yield_now().await;
+            match takes_turn {
+                true => self.core.turn.wait(&self.core.rt).await,
+                false => self.core.rt.yield_now().await,
+            }
         }
     }
 
@@ -263,7 +267,35 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             return false;
         }
         let Some(next) = &mut self.next else { return false };
-        self.lane.admits(next.order()) && next.poll_admission(cx).is_ready()
+        if !self.lane.admits(next.order()) {
+            return false;
+        }
+        let memory = (&*self.core.memory, self.conn.watch.holdings());
+        let admitted = self.admission.poll(cx, memory, next, self.lane.is_empty());
+        admitted.map(|ticket| next.admit(ticket)).is_ready()
+    }
+
+    /// Whether the reader may take another buffer. A large frame stays in the socket until its request could
+    /// start.
+    fn may_fill(&mut self, cx: &mut Context<'_>, reader: &mut Reader) -> bool {
+        let Some((key, version, bytes)) = reader.announced() else { return true };
+        let (order, class) = self.service.announced(self.conn, key, version);
+        let (memory, watch) = (&*self.core.memory, &self.conn.watch);
+        let is_only = self.lane.is_empty();
+        if self.next.is_none()
+            && self.lane.admits(order)
+            && !watch.holdings().is_queued()
+            && self.admission.poll_frame(cx, (memory, watch.holdings()), bytes, is_only).is_ready()
+        {
+            reader.allow_large(memory.frames(class));
+            return true;
+        }
+        if !is_only && !watch.is_hurried() {
+            // The client waits for this request, so a long poll before it must end.
+            watch.hurry();
+            cx.waker().wake_by_ref();
+        }
+        false
     }
 
     /// Whether a SASL message without a header is being processed. Only its outcome says how to read the next
@@ -343,8 +375,11 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             };
             if reader.try_begin_receive(watch) {
                 self.receiving = Some(reader);
-            } else {
+            } else if self.may_fill(cx, &mut reader) {
                 filling.set(Some(fill(reader, Rc::clone(watch))));
+            } else {
+                self.reader = Some(reader);
+                return Poll::Pending;
             }
         }
         let (mut reader, outcome) = if let Some(reader) = &mut self.receiving {
@@ -426,11 +461,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         let taken =
             write::try_send(&self.stream, &responses, bytes, &self.conn.watch, &self.conn.loans)?;
         if taken < bytes {
-            let next = self.next.as_ref().map(Request::keeps).unwrap_or_default();
-            let parked = self.reader.as_deref().map(Reader::keeps).unwrap_or_default().and(next);
             let Self { stream, lane, conn, .. } = self;
-            let mut send =
-                pin!(write::send(stream, &responses, taken, &conn.watch, &conn.loans, parked));
+            let mut send = pin!(write::send(stream, &responses, taken, &conn.watch, &conn.loans));
             poll_fn(|cx| {
                 let sent = send.as_mut().poll(cx);
                 // Keep running later requests while the client is slow to read this response: one

@@ -5,7 +5,8 @@
 //! have their responses, and runs alone.
 //!
 //! Requests are first polled in arrival order, so two appends to one partition on one connection
-//! keep their order. A request's future is never dropped halfway: if the connection closes, another
+//! keep their order. For the same reason, none gets its first poll while an earlier one waits for memory.
+//! A request's future is never dropped halfway: if the connection closes, another
 //! task runs the lane to its end ([`Lane::drain`]).
 
 use std::any::Any;
@@ -13,8 +14,10 @@ use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use crate::conn::budget::Holdings;
 use crate::conn::reply::Reply;
 
 /// Whether requests of one connection may run concurrently.
@@ -38,6 +41,9 @@ pub(crate) struct Lane<F> {
     barrier: bool,
     /// The number of requests at the end that [`Lane::poll_again`] must not skip.
     unpolled: usize,
+    /// The number of requests at the end that have never been polled.
+    unstarted: usize,
+    holdings: Rc<Holdings>,
     /// Allocations to reuse for the futures of later requests.
     spare: Vec<Pin<Box<Option<F>>>>,
     limit: usize,
@@ -50,8 +56,16 @@ enum Slot<F> {
 
 impl<F: Future<Output = Reply>> Lane<F> {
     /// A lane for at most `limit` requests at a time.
-    pub(crate) fn new(limit: usize) -> Self {
-        Self { slots: VecDeque::new(), barrier: false, unpolled: 0, spare: Vec::new(), limit }
+    pub(crate) fn new(limit: usize, holdings: &Rc<Holdings>) -> Self {
+        Self {
+            slots: VecDeque::new(),
+            barrier: false,
+            unpolled: 0,
+            unstarted: 0,
+            holdings: Rc::clone(holdings),
+            spare: Vec::new(),
+            limit,
+        }
     }
 
     /// Nothing is being served and nothing waits to be sent.
@@ -86,6 +100,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         assert!(future.is_none(), "a spare allocation is empty");
         future.set(Some(request()));
         self.unpolled += 1;
+        self.unstarted += 1;
         self.slots.push_back((order, Slot::Running(future)));
     }
 
@@ -99,7 +114,15 @@ impl<F: Future<Output = Reply>> Lane<F> {
     /// polled already, because they wake the task when they can continue.
     pub(crate) fn poll_again(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let polled = self.slots.len() - std::mem::take(&mut self.unpolled);
+        let started = self.slots.len() - self.unstarted;
         for (index, (order, slot)) in self.slots.iter_mut().enumerate() {
+            if index >= started {
+                if self.holdings.is_queued() {
+                    self.unpolled = self.unstarted;
+                    break;
+                }
+                self.unstarted -= 1;
+            }
             let Slot::Running(future) = slot else { continue };
             if index < polled && *order == Order::Pipelined {
                 continue;
@@ -172,7 +195,6 @@ const SPARE_AT_REST: usize = 1;
 #[cfg(test)]
 mod tests {
     use std::cell::{Cell, RefCell};
-    use std::rc::Rc;
     use std::task::Waker;
 
     use super::*;
@@ -197,7 +219,7 @@ mod tests {
     #[test]
     fn responses_are_sent_in_request_order() {
         let gate = Rc::new(Cell::new(false));
-        let mut lane = Lane::new(8);
+        let mut lane = Lane::new(8, &Rc::default());
         lane.push(Order::Pipelined, || when(&gate));
         lane.push(Order::Pipelined, at_once);
         assert!(poll(&mut lane).is_pending(), "the second one is done, but waits behind the first");
@@ -209,7 +231,7 @@ mod tests {
 
     #[test]
     fn an_ordered_request_waits_and_makes_wait() {
-        let mut lane = Lane::new(8);
+        let mut lane = Lane::new(8, &Rc::default());
         lane.push(Order::Pipelined, at_once);
         assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Ordered));
         assert!(poll(&mut lane).is_ready());
@@ -225,7 +247,7 @@ mod tests {
     #[test]
     fn one_serial_request_runs_beside_pipelined_ones() {
         let gate = Rc::new(Cell::new(false));
-        let mut lane = Lane::new(8);
+        let mut lane = Lane::new(8, &Rc::default());
         lane.push(Order::Serial, || when(&gate));
         assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Serial));
         lane.push(Order::Pipelined, || when(&gate));
@@ -239,7 +261,7 @@ mod tests {
     #[test]
     fn the_lane_is_bounded() {
         let gate = Rc::new(Cell::new(false));
-        let mut lane = Lane::new(2);
+        let mut lane = Lane::new(2, &Rc::default());
         lane.push(Order::Pipelined, || when(&gate));
         lane.push(Order::Pipelined, || when(&gate));
         assert!(!lane.admits(Order::Pipelined));
@@ -248,7 +270,7 @@ mod tests {
     #[test]
     fn requests_start_in_order() {
         let seen = Rc::new(RefCell::new(Vec::new()));
-        let mut lane: Lane<Job> = Lane::new(8);
+        let mut lane: Lane<Job> = Lane::new(8, &Rc::default());
         for n in 0..5 {
             let seen = Rc::clone(&seen);
             lane.push(Order::Pipelined, || {
@@ -272,7 +294,7 @@ mod tests {
                 Poll::Pending
             }))
         };
-        let mut lane = Lane::new(8);
+        let mut lane = Lane::new(8, &Rc::default());
         let mut polls_after = |order| {
             lane.push(order, counted);
             assert!(lane.poll_again(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -285,8 +307,29 @@ mod tests {
     }
 
     #[test]
+    fn no_request_starts_while_an_earlier_one_waits_for_memory() {
+        let (holdings, has_memory) = (Rc::new(Holdings::default()), Rc::new(Cell::new(false)));
+        let mut lane: Lane<Job> = Lane::new(8, &holdings);
+        let (granted, started) = (Rc::clone(&has_memory), Rc::new(Cell::new(false)));
+        let first = poll_fn(move |_| {
+            holdings.set_queued(!granted.get());
+            Poll::Pending
+        });
+        let seen = Rc::clone(&started);
+        let second = poll_fn(move |_| {
+            seen.set(true);
+            Poll::Pending
+        });
+        lane.push(Order::Pipelined, || Box::pin(first));
+        lane.push(Order::Pipelined, || Box::pin(second));
+        assert!(poll(&mut lane).is_pending() && poll(&mut lane).is_pending() && !started.get());
+        has_memory.set(true);
+        assert!(poll(&mut lane).is_pending() && started.get());
+    }
+
+    #[test]
     fn a_panic_stays_in_its_slot() {
-        let mut lane: Lane<Job> = Lane::new(8);
+        let mut lane: Lane<Job> = Lane::new(8, &Rc::default());
         lane.push(Order::Pipelined, || Box::pin(async { panic!("on purpose") }));
         lane.push(Order::Pipelined, at_once);
         assert!(poll(&mut lane).is_ready());

@@ -54,7 +54,7 @@ pub async fn accept<S: Service>(service: Rc<S>, listener: Listener, index: usize
 
 /// Whether the listener is exempt from the broker-wide limits. Many clients must not be able to cut
 /// the nodes off from each other.
-fn is_exempt(core: &Core, listener: usize) -> bool {
+pub(super) fn is_exempt(core: &Core, listener: usize) -> bool {
     let node = &core.node;
     let is_inter_broker = *node.listening(listener).name == *node.config.inter_broker_listener();
     node.is_for_controllers(listener) || (is_inter_broker && node.listeners.len() > 1)

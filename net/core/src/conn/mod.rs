@@ -2,14 +2,16 @@
 //!
 //! ```text
 //! socket ─ read: frames ─ request: header, row of the API table ─ lane: handlers in order ─ write ─▶
-//!            │ memory: budget                                        │
+//!            │ memory: admission                                     │
 //!            └───────────── watch: deadlines, by the core's sweep ───┘
 //! ```
 //!
 //! A connection's state, apart from its buffers, is one `Send` struct ([`Handover`]), so that it
 //! can move to the core that gets most of its traffic.
 
+mod admission;
 pub mod budget;
+pub mod claim;
 pub mod close;
 pub mod fetch_watches;
 mod flow;
@@ -17,6 +19,7 @@ pub mod framing;
 mod lane;
 pub mod listen;
 pub mod loans;
+pub mod memory;
 pub mod read;
 pub mod reply;
 mod secure;
@@ -26,6 +29,7 @@ pub mod socket;
 mod state;
 mod sweep;
 pub mod traffic;
+pub mod turn;
 pub mod watch;
 mod write;
 pub mod writers;
@@ -75,6 +79,8 @@ pub struct Conn {
     /// Whether a follower fetches over this connection. If so, a pipelined fetch ends the current
     /// long poll, because the leader must learn the synced offset in that fetch at once.
     pub of_replica: Cell<bool>,
+    /// Whether that follower has shown the current epoch of a registered broker.
+    pub of_registered: Cell<bool>,
     /// The zero-copy responses that the follower is not yet known to have read.
     pub loans: Loans,
     /// The watches that the last Fetch request has left for the next.
@@ -114,6 +120,7 @@ impl Conn {
             made: core.rt.now(),
             for_controllers: core.node.is_for_controllers(identity.listener),
             of_replica: Cell::new(false),
+            of_registered: Cell::new(false),
             loans: Loans::default(),
             fetch_watches: Cell::new(None),
             session_holder: Cell::new(None),
@@ -143,6 +150,11 @@ impl Conn {
         let until = now + time;
         let from = self.muted.get().unwrap_or(now).clamp(now, until);
         self.throttled.set(self.throttled.get() + until.since(from));
+        self.pause(until);
+    }
+
+    /// Serves no further request until then.
+    pub fn pause(&self, until: Instant) {
         self.muted.set(self.muted.get().max(Some(until)));
     }
 
@@ -156,6 +168,11 @@ impl Conn {
             throttled: self.throttled.get() + earlier.map_or(Duration::ZERO, |it| it.throttled),
             client_id: self.client_id.borrow().to_string(),
         }
+    }
+
+    /// The client id of the latest request.
+    pub fn last_client_id(&self) -> Rc<str> {
+        Rc::clone(&self.client_id.borrow())
     }
 
     /// Returns the client id, reusing the allocation if it is the same as in the previous request.

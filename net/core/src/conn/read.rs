@@ -5,13 +5,15 @@
 //!              more comes than fits, the next buffer is a pooled one
 //! small        a pooled buffer of 4 to 64 KiB, many frames per receive; each frame is a slice of it
 //! large        a frame above 64 KiB: its first 64 KiB, then one more byte, then a reservation
-//!              of its full size from the core's budget, then a buffer of that size
+//!              of its full size from the budget of its class, then a buffer of that size
 //! ```
 //!
-//! A length prefix alone reserves nothing: a peer holds memory in proportion to what it has sent,
-//! and the full size only while bytes keep arriving ([`super::watch`] reclaims it otherwise). A
-//! connection that has completed a large frame before gets the next one's buffer at once if the
-//! budget has room, which saves copying the first 64 KiB.
+//! No connection waits for a buffer of up to 64 KiB: the kernel would hold the bytes instead. When the
+//! budget `buffers` is used up, a connection only gets no larger buffer than its next frame needs.
+//!
+//! A length prefix alone reserves nothing, and a peer holds the full size of a large frame only while bytes
+//! keep arriving ([`super::watch`] reclaims it otherwise). A connection that has completed a large frame
+//! before gets the next one's buffer at once if the budget has room, which saves copying the first 64 KiB.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -24,26 +26,10 @@ use engine::buf::{FrameBuf, FramePool, Slice};
 
 use super::budget::{Budget, Ticket};
 use super::framing::{BadPrefix, Prefix};
+use super::memory::Memory;
 use super::socket::Socket;
-use super::watch::{Activity, Kinds, Watch};
-
-/// Where the memory for frames comes from, on one core.
-pub struct Memory {
-    /// The pool of receive buffers.
-    pub pool: FramePool,
-    pub(super) short_frames: ShortFrames,
-    /// Budget for the buffers that small frames (up to 64 KiB) are received in.
-    pub(crate) filling: Rc<Budget>,
-    /// Budget for small frames while their requests are served.
-    pub serving: Rc<Budget>,
-    /// Budget for the buffers that receive the first 64 KiB of larger frames. Separate from
-    /// `filling`, so that queued large frames cannot block small ones.
-    pub(crate) probing: Rc<Budget>,
-    /// Budget for frames above [`SMALL_MAX`], held until their request has been served.
-    pub large: Rc<Budget>,
-    /// `socket.request.max.bytes`.
-    pub frame_bytes_max: usize,
-}
+use super::watch::{Activity, Watch};
+use crate::core::budgets::BudgetId;
 
 /// The buffer that a core's connections copy their inline frames into. Taking and returning one for each frame
 /// would cost far more than the copy, and would keep no less memory.
@@ -67,7 +53,7 @@ impl ShortFrames {
 pub struct Frame {
     /// Header and body; only the body once the header has been decoded.
     pub bytes: Slice,
-    /// The memory reservation; `None` for a small frame that has not reserved its memory yet.
+    /// The reservation of a large frame. A small one is a part of its request's reservation.
     pub ticket: Option<Ticket>,
 }
 
@@ -95,6 +81,8 @@ pub struct Reader {
     next_size: usize,
     /// The peer has sent a complete large frame before, so the next one may get its full buffer at once.
     proven: bool,
+    /// The budget for the large frame at the head, once it may be reserved.
+    large: Option<Rc<Budget>>,
     /// Largest frame that the peer may send now.
     frame_bytes_max: Rc<Cell<usize>>,
 }
@@ -136,6 +124,7 @@ impl Reader {
             awaited: None,
             next_size: SMALL_MIN,
             proven: false,
+            large: None,
             frame_bytes_max,
         };
         reader.inline[..unread.len()].copy_from_slice(unread);
@@ -163,7 +152,7 @@ impl Reader {
         let bytes = buf.bytes.split_to(len);
         buf.len -= whole;
         let ticket = if buf.kind == Kind::Large {
-            self.proven = true;
+            (self.proven, self.large) = (true, None);
             assert_eq!(buf.len, 0, "a large buffer is filled with one frame");
             self.buf.take().map(|buf| buf.ticket)
         } else {
@@ -197,14 +186,17 @@ impl Reader {
         }
     }
 
-    /// The kind of memory that the reader holds now.
-    pub(crate) fn keeps(&self) -> Kinds {
-        match self.buf.as_ref().map(|buf| buf.kind) {
-            None => Kinds::default(),
-            Some(Kind::Small) => Kinds { filling: true, ..Kinds::default() },
-            Some(Kind::Probing) => Kinds { probing: true, ..Kinds::default() },
-            Some(Kind::Large) => Kinds { large: true, ..Kinds::default() },
-        }
+    /// The API key, the version and the size of a large frame at the head that has no budget yet.
+    pub(super) fn announced(&self) -> Option<(i16, i16, usize)> {
+        let whole = self.pending().len() + self.missing()?;
+        let &[_, _, _, _, a, b, c, d] = self.pending().first_chunk()?;
+        let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
+        (whole > SMALL_MAX && self.large.is_none()).then_some((key, version, whole))
+    }
+
+    /// Lets the frame that was [announced](Self::announced) reserve its size from `budget`.
+    pub(super) fn allow_large(&mut self, budget: &Rc<Budget>) {
+        self.large = Some(Rc::clone(budget));
     }
 
     /// Gives the buffers back if nothing is in them.
@@ -299,7 +291,10 @@ impl Reader {
         let space_len = space.len();
         assert!(space_len > 0, "a receive of nothing would look like the peer's end");
         let (len, expect) = match missing {
-            Some(missing) if missing > HINT_MIN => (missing.min(space_len), missing.min(space_len)),
+            Some(missing) if missing > HINT_MIN => {
+                let len = missing.min(space_len);
+                (len, if watch.counts_each_byte() { 1 } else { len })
+            }
             _ => (space_len, 1),
         };
         let outcome = match self.stream.poll_recv(cx, &mut space[..len], expect) {
@@ -363,30 +358,31 @@ impl Reader {
         let missing = self.missing();
         // An invalid length is rejected only in its turn, so many bytes may be held behind it.
         let whole = held + missing.unwrap_or(1);
+        let (buffers, holder) =
+            (Rc::clone(self.memory.budget(BudgetId::Buffers)), watch.holdings());
         if self.buffer_suffices(missing) {
             // Switch to a pooled buffer, so that many small frames arrive in one receive.
             if self.crowded
                 && whole <= self.room()
-                && let Some(ticket) = self.memory.filling.try_acquire(self.next_size)
+                && let Some(ticket) = buffers.try_acquire(self.next_size, holder)
             {
                 self.replace(self.next_size, ticket, Kind::Small);
             }
             return Ok(None);
         }
         if whole <= SMALL_MAX {
-            self.make_room_small(whole, watch).await;
+            self.make_room_small(whole, &buffers, watch);
             return Ok(None);
         }
-        if self.proven
-            && let Some(ticket) = self.memory.large.try_acquire(whole)
+        if let Some(large) =
+            self.large.as_ref().filter(|it| self.proven && whole <= it.usual_bytes_max())
+            && let Some(ticket) = large.try_acquire(whole, holder)
         {
             self.replace(whole, ticket, Kind::Large);
             return Ok(None);
         }
         if held < SMALL_MAX {
-            watch.enter(self.in_line());
-            let ticket = self.memory.probing.acquire(SMALL_MAX).await;
-            self.replace(SMALL_MAX, ticket, Kind::Probing);
+            self.replace(SMALL_MAX, buffers.force(SMALL_MAX, holder), Kind::Probing);
             return Ok(None);
         }
         let mut proof = [0];
@@ -396,7 +392,8 @@ impl Reader {
         }
         watch.received(proof.len());
         watch.enter(Activity::InLine);
-        let ticket = self.memory.large.acquire(whole).await;
+        let large = self.large.as_ref().expect("the connection has allowed the frame");
+        let ticket = large.acquire(whole, holder).await;
         self.replace(whole, ticket, Kind::Large);
         Ok(Some(proof[0]))
     }
@@ -404,13 +401,13 @@ impl Reader {
     /// Moves the received bytes into a buffer for small frames; the first frame is `whole` bytes
     /// long. The memory reservation moves to the new buffer. The old buffer is now used only by the
     /// frames sliced from it, and those have their own reservations while they are served.
-    async fn make_room_small(&mut self, whole: usize, watch: &Watch) {
+    fn make_room_small(&mut self, whole: usize, buffers: &Rc<Budget>, watch: &Watch) {
         let least = whole.max(SMALL_MIN).next_power_of_two();
         let held =
             self.buf.as_ref().filter(|buf| buf.kind == Kind::Small).map(|buf| buf.ticket.bytes());
         let wanted = least.max(self.next_size);
         if held != Some(wanted)
-            && let Some(ticket) = self.memory.filling.try_acquire(wanted)
+            && let Some(ticket) = buffers.try_acquire(wanted, watch.holdings())
         {
             return self.replace(wanted, ticket, Kind::Small);
         }
@@ -421,13 +418,7 @@ impl Reader {
             self.buf = Some(Filling { bytes, ..old });
             return;
         }
-        watch.enter(self.in_line());
-        let ticket = self.memory.filling.acquire(least).await;
-        self.replace(least, ticket, Kind::Small);
-    }
-
-    fn in_line(&self) -> Activity {
-        if self.buf.is_some() { Activity::InLineHolding } else { Activity::InLine }
+        self.replace(least, buffers.force(least, watch.holdings()), Kind::Small);
     }
 
     fn replace(&mut self, size: usize, ticket: Ticket, kind: Kind) {

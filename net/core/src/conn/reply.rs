@@ -6,7 +6,6 @@ use smallvec::SmallVec;
 use wire::writer::Encoded;
 
 use crate::conn::budget::Ticket;
-use crate::conn::watch::Kinds;
 
 /// The outcome of one request, seen from its connection.
 #[derive(Debug)]
@@ -139,16 +138,6 @@ impl Response {
         }
         self.0.claimed = claimed;
         self
-    }
-
-    /// The kinds of memory that the response holds.
-    #[inline]
-    pub(crate) fn keeps(&self) -> Kinds {
-        Kinds {
-            pinned: !self.0.records.slices.is_empty(),
-            working: self.0.claimed.is_some(),
-            ..Kinds::default()
-        }
     }
 
     /// Bytes on the wire, the length prefix included.

@@ -1,5 +1,6 @@
 //! The start of a connection: the TLS handshake, and the deadline for SASL authentication.
 
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
@@ -8,10 +9,11 @@ use std::time::Duration;
 
 use config::listener::ListenerSecurity;
 use engine::rt::Stream;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 use security::tls::describe;
 
 use super::close::CloseReason;
+use super::listen::is_exempt;
 use super::socket::{Secured, Socket};
 use super::{Conn, ConnCore};
 use crate::calls::connections::Principal;
@@ -50,8 +52,23 @@ async fn shake_hands(
     protocol: &'static str,
 ) -> Result<Secured, CloseReason> {
     let buffer = core.tls_buffer.clone();
-    let handshake = pin!(Secured::accept(stream, certificates.current(), protocol, buffer));
-    let mut limit = pin!(core.rt.sleep(HANDSHAKE_LIMIT));
+    let turns = &core.handshakes[usize::from(is_exempt(core, conn.identity.borrow().listener))];
+    // `None` while the handshake waits for its turn, because that time is not the client's.
+    let deadline = Cell::new(Some(core.rt.now() + HANDSHAKE_LIMIT));
+    let turn = || -> LocalBoxFuture<'_, ()> {
+        Box::pin(async {
+            let (until, since) = (deadline.take(), core.rt.now());
+            turns.wait(&core.rt).await;
+            deadline.set(until.map(|until| until + core.rt.now().since(since)));
+        })
+    };
+    let config = certificates.current();
+    let handshake = pin!(Secured::accept_in_turn(stream, config, protocol, buffer, &turn));
+    let mut limit = pin!(async {
+        while deadline.get().is_none_or(|until| core.rt.now() < until) {
+            core.rt.sleep_until(deadline.get().unwrap_or(core.rt.now() + HANDSHAKE_LIMIT)).await;
+        }
+    });
     // Shutdown wakes every connection, so register the waker.
     let ended = pin!(poll_fn(|cx| {
         conn.watch.attend(cx.waker());

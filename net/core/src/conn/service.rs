@@ -2,11 +2,11 @@
 //! resolved at compile time.
 
 use std::rc::Rc;
-use std::task::{Context, Poll};
 
+use super::budget::Ticket;
+use super::memory::Class;
 use super::read::Frame;
 use super::reply::{Reply, RequestError};
-use super::watch::Kinds;
 use super::{Conn, ConnCore, Order};
 
 /// Turns the frames of a core's connections into requests.
@@ -17,6 +17,9 @@ pub trait Service: 'static {
 
     /// Reads the header of a request. An error closes the connection.
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
+
+    /// The order and the class of a request of which only the API key and the version have arrived.
+    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, key: i16, version: i16) -> (Order, Class);
 
     /// Releases what belongs to a connection that has closed. Its last requests may still be running.
     fn closed(&self, conn: &Conn);
@@ -35,11 +38,13 @@ pub trait Request: 'static {
     /// would wait for that memory.
     fn is_large(&self) -> bool;
 
-    /// The kind of memory that the request holds while it waits to start.
-    fn keeps(&self) -> Kinds;
+    fn class(&self) -> Class;
 
-    /// Ready once the frame is charged to the core's memory.
-    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+    /// The memory that the request needs before it is decoded, with its frame unless that is large.
+    fn start_bytes(&self) -> usize;
+
+    /// Takes the reservation of that memory.
+    fn admit(&mut self, ticket: Ticket);
 
     /// Runs the handler, if the client's authentication state allows the request. Any earlier SASL
     /// request has completed by now.

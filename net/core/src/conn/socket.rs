@@ -15,6 +15,7 @@ use std::task::{Context, Poll, ready};
 
 use engine::rt::{Outgoing, Stream, StreamHandoff};
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use security::client::server_name;
 use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::rustls::{AlertDescription, ClientConfig, Error, ServerConfig};
@@ -161,6 +162,18 @@ impl Secured {
         protocol: &'static str,
         buffer: TlsBuffer,
     ) -> Result<Self, NoTls> {
+        Self::accept_in_turn(stream, config, protocol, buffer, &at_once).await
+    }
+
+    /// Like [`Secured::accept`]. It awaits `turn` when the client's hello has arrived, because signing the
+    /// response to that is costly.
+    pub(super) async fn accept_in_turn<'t>(
+        stream: Stream,
+        config: Arc<ServerConfig>,
+        protocol: &'static str,
+        buffer: TlsBuffer,
+        turn: &dyn Fn() -> LocalBoxFuture<'t, ()>,
+    ) -> Result<Self, NoTls> {
         let secured =
             Self::new(stream, TlsSession::server(config).map_err(NoTls::Rejected)?, buffer);
         let check = |first: &[u8]| match first {
@@ -168,7 +181,7 @@ impl Secured {
             head if head.starts_with(b"GET ") => Err(NoTls::Http),
             _ => Ok(()),
         };
-        secured.shake(check).await?;
+        secured.shake(check, turn).await?;
         Ok(secured)
     }
 
@@ -181,7 +194,7 @@ impl Secured {
         let name = server_name(host).map_err(|error| error.to_string())?;
         let session = TlsSession::client(config, name).map_err(|error| error.to_string())?;
         let secured = Self::new(stream, session, TlsBuffer::default());
-        let outcome = secured.shake(|_| Ok(())).await;
+        let outcome = secured.shake(|_| Ok(()), &at_once).await;
         match outcome {
             Ok(()) => Ok(secured),
             Err(NoTls::Untrusted(alert)) => {
@@ -204,11 +217,16 @@ impl Secured {
     }
 
     /// Runs the TLS handshake. `check` inspects the first bytes received.
-    async fn shake(&self, check: impl FnOnce(&[u8]) -> Result<(), NoTls>) -> Result<(), NoTls> {
-        let mut check = Some(check);
+    async fn shake<'t>(
+        &self,
+        check: impl FnOnce(&[u8]) -> Result<(), NoTls>,
+        turn: &dyn Fn() -> LocalBoxFuture<'t, ()>,
+    ) -> Result<(), NoTls> {
+        let (mut check, mut has_sent) = (Some(check), false);
         loop {
             // After a failure this sends the alert, so that the peer learns the reason.
             let output = self.session.borrow_mut().take_output();
+            has_sent |= !output.is_empty();
             self.send_records(output).await?;
             match self.session.borrow().pending.failure.clone() {
                 Some(Error::AlertReceived(alert)) => return Err(NoTls::Untrusted(alert)),
@@ -218,15 +236,15 @@ impl Secured {
             if !self.session.borrow().state().is_handshaking() {
                 return Ok(());
             }
-            let receive = poll_fn(|cx| {
-                self.poll_records(cx, 0, |session, records| -> Result<usize, NoTls> {
-                    if let Some(check) = check.take() {
-                        check(records)?;
-                    }
-                    Ok(session.decrypt(records, &mut []))
-                })
-            });
-            receive.await?.unwrap_or(Err(NoTls::Closed))?;
+            // The core's buffer must not be held during the wait for a turn.
+            let receive = poll_fn(|cx| self.poll_records(cx, 0, |_, records| records.to_vec()));
+            let mut records = receive.await?.ok_or(NoTls::Closed)?;
+            check.take().map_or(Ok(()), |check| check(&records))?;
+            // A handshake that has begun is finished first, so that its client does not time out.
+            if !has_sent {
+                turn().await;
+            }
+            self.session.borrow_mut().decrypt(&mut records, &mut []);
         }
     }
 
@@ -303,6 +321,10 @@ impl Secured {
         session.close();
         let _ = self.send_records(session.take_output()).now_or_never();
     }
+}
+
+fn at_once() -> LocalBoxFuture<'static, ()> {
+    Box::pin(async {})
 }
 
 /// An idle connection is not woken to release this little.

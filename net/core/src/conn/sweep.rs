@@ -1,24 +1,20 @@
-//! Enforces the timeouts of connections, and updates the gauges of their memory.
+//! Enforces the timeouts of connections, and reports the use of their memory.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use super::ConnCore;
-use super::watch::{Kinds, TICK, Timeouts};
+use super::budget::{Budget, BudgetSet};
+use super::watch::{TICK, Timeouts};
+use crate::core::budgets::{BudgetId, largest_users};
 
 /// Checks the timeouts of all connections of the core once per tick, forever.
 pub async fn sweep(core: Rc<ConnCore>) {
     let timeouts = Timeouts::new(&core.node.config);
     loop {
         core.rt.sleep(TICK).await;
-        let memory = &core.memory;
-        let wanted = Kinds {
-            filling: memory.filling.contended(),
-            probing: memory.probing.contended(),
-            large: memory.large.contended(),
-            working: core.working.contended() || core.working_produce.contended(),
-            pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
-        };
-        gauge(&core);
+        let wanted = core.memory.budgets().filter(|budget| budget.is_wanted());
+        let wanted = wanted.fold(BudgetSet::NONE, |set, budget| set.with(budget.id()));
+        report(&core);
         core.node.resources.busyness.measure(core.id(), &core.rt);
         // Killing a connection only wakes its task, so the list does not change during the loop.
         for (_, watch) in core.watches.borrow().iter() {
@@ -27,13 +23,38 @@ pub async fn sweep(core: Rc<ConnCore>) {
     }
 }
 
-fn gauge(core: &ConnCore) {
+fn report(core: &ConnCore) {
     let memory = &core.memory;
-    let budgets =
-        [&memory.filling, &memory.serving, &core.serving_produce, &memory.probing, &memory.large];
     let level = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
-    core.metrics.frame_bytes.set(level(budgets.iter().map(|budget| budget.used()).sum()));
-    core.metrics.working_bytes.set(level(core.working.used() + core.working_produce.used()));
-    core.metrics.pinned_bytes.set(level(core.pinned.used() + core.pinned_by_replicas.used()));
+    core.metrics.frame_bytes.set(level(memory.frame_bytes()));
+    core.metrics.working_bytes.set(level(memory.working_bytes()));
+    core.metrics.pinned_bytes.set(level(memory.pinned_bytes()));
     core.metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
+    // The holders may be on another core than the requests that wait.
+    let long_full = core.node.resources.budgets.long_full();
+    let usage = |budget: &Rc<Budget>| {
+        let mut usage = budget.tick(TICK);
+        if long_full.contains(&budget.id()) {
+            usage.users = users(core, budget.id());
+        }
+        (budget.id(), usage)
+    };
+    let usages = memory.budgets().map(usage).collect();
+    core.node.resources.budgets.report(core.id(), usages);
 }
+
+/// The clients that hold the most of a budget on this core.
+fn users(core: &ConnCore, id: BudgetId) -> Vec<(String, u64)> {
+    let open = core.open.borrow();
+    let conns = open.iter().filter_map(|(_, conn)| Weak::upgrade(conn));
+    let holders = conns.filter_map(|conn| {
+        let bytes = conn.watch.holdings().of(id) as u64;
+        let (identity, client_id) = (conn.identity.borrow(), conn.client_id.borrow());
+        let (principal, host) = (&identity.principal, identity.peer.ip().to_canonical());
+        let client_id = &client_id[..client_id.floor_char_boundary(CLIENT_ID_LEN_SHOWN)];
+        (bytes > 0).then(|| (format!("client {client_id:?} of {principal} at {host}"), bytes))
+    });
+    largest_users(holders.collect())
+}
+
+const CLIENT_ID_LEN_SHOWN: usize = 100;

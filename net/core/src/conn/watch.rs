@@ -8,12 +8,15 @@
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use config::Settings;
 
+use super::budget::{BudgetSet, Holdings};
 use super::close::CloseReason;
+use crate::core::budgets::BudgetId;
 
 /// What the receiving side of a connection waits for. Each state has its own timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +35,8 @@ pub enum Activity {
     Probing,
     /// Waits for the rest of a large frame, with memory reserved for its full size.
     Large,
-    /// Waits for memory, and holds none that other connections could be waiting for.
+    /// Waits for the memory of a large frame.
     InLine,
-    /// Waits for a larger buffer, while holding a small one.
-    InLineHolding,
 }
 
 /// The connection timeouts of one core, in ticks.
@@ -66,60 +67,6 @@ fn ticks(ms: i64) -> u32 {
     u32::try_from(ms.div_euclid(tick_ms).max(1)).unwrap_or(u32::MAX)
 }
 
-/// A set of memory kinds: those that other tasks wait for, or those that a connection holds. Kinds
-/// are tracked separately, so that stalled large frames do not shorten the timeouts of small ones,
-/// and vice versa.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kinds {
-    /// Buffers of small frames.
-    pub filling: bool,
-    /// Buffers for the first 64 KiB of large frames.
-    pub probing: bool,
-    /// Memory reserved for whole large frames.
-    pub large: bool,
-    /// Working memory of requests and responses.
-    pub working: bool,
-    /// Cache memory pinned by unsent responses.
-    pub pinned: bool,
-}
-
-impl Kinds {
-    /// The union of two sets.
-    pub fn and(self, those: Self) -> Self {
-        Self {
-            filling: self.filling || those.filling,
-            probing: self.probing || those.probing,
-            large: self.large || those.large,
-            working: self.working || those.working,
-            pinned: self.pinned || those.pinned,
-        }
-    }
-
-    /// Whether the two sets share a kind.
-    fn meets(self, those: Self) -> bool {
-        (self.filling && those.filling)
-            || (self.probing && those.probing)
-            || (self.large && those.large)
-            || (self.working && those.working)
-            || (self.pinned && those.pinned)
-    }
-
-    /// The kinds of memory that a connection may hold while it is stalled in `activity`. One that
-    /// waits for memory counts too: it may have been granted memory that it has not collected yet.
-    fn of(activity: Activity) -> Self {
-        let none = Self::default();
-        match activity {
-            Activity::Paused | Activity::Idle | Activity::Inline => none,
-            Activity::Filling => Self { filling: true, ..none },
-            Activity::Probing => Self { probing: true, ..none },
-            Activity::Large => Self { large: true, ..none },
-            Activity::InLine | Activity::InLineHolding => {
-                Self { filling: true, probing: true, large: true, ..none }
-            }
-        }
-    }
-}
-
 /// The timeout state of one connection, shared by its task and the core's periodic timeout check (`sweep`).
 #[derive(Debug)]
 pub struct Watch {
@@ -129,8 +76,10 @@ pub struct Watch {
     /// Bytes of the current frame received since the sweep last checked its rate.
     window_bytes: Cell<usize>,
     window_ticks: Cell<u32>,
-    /// Set while a response is being sent.
-    sending: Cell<Option<Sending>>,
+    /// Whether the current frame has been arriving at a tick.
+    is_slow: Cell<bool>,
+    /// While a response is being sent: the ticks since the peer last read a piece.
+    sending: Cell<Option<u32>>,
     /// Ticks spent sending while other tasks waited for memory that this connection holds.
     wanted_ticks: Cell<u32>,
     /// Long polls must end early, because a later request holds memory or other tasks wait for
@@ -145,15 +94,7 @@ pub struct Watch {
     interrupted: Cell<bool>,
     verdict: RefCell<Option<CloseReason>>,
     task: RefCell<Option<Waker>>,
-}
-
-/// The state of a response that is being sent.
-#[derive(Clone, Copy, Debug)]
-struct Sending {
-    /// Ticks since the peer last read a piece.
-    quiet_ticks: u32,
-    /// Memory held by the response and by the requests behind it.
-    keeps: Kinds,
+    holdings: Rc<Holdings>,
 }
 
 impl Watch {
@@ -163,6 +104,7 @@ impl Watch {
             quiet_ticks: Cell::new(0),
             window_bytes: Cell::new(0),
             window_ticks: Cell::new(0),
+            is_slow: Cell::new(false),
             sending: Cell::new(None),
             wanted_ticks: Cell::new(0),
             hurried: Cell::new(false),
@@ -172,14 +114,21 @@ impl Watch {
             interrupted: Cell::new(false),
             verdict: RefCell::default(),
             task: RefCell::default(),
+            holdings: Rc::default(),
         }
+    }
+
+    /// What the connection holds of each budget.
+    #[inline]
+    pub fn holdings(&self) -> &Rc<Holdings> {
+        &self.holdings
     }
 
     /// Records the new activity of the receiving side.
     pub fn enter(&self, activity: Activity) {
         let before = self.activity.replace(activity);
         // Time spent queued for memory does not count against the peer.
-        if before != activity && matches!(before, Activity::InLine | Activity::InLineHolding) {
+        if before != activity && before == Activity::InLine {
             self.quiet_ticks.set(0);
             self.begin_window();
         }
@@ -194,17 +143,18 @@ impl Watch {
     /// Records that the current frame has arrived in full.
     pub(crate) fn frame_ended(&self) {
         self.begin_window();
+        self.is_slow.set(false);
     }
 
-    /// Records that responses are being sent. They and the requests behind them hold the memory
-    /// kinds in `keeps`.
-    pub(crate) fn begin_sending(&self, keeps: Kinds) {
-        self.sending.set(Some(Sending { quiet_ticks: 0, keeps }));
+    /// Whether a receive must return whatever has arrived. Bytes that wait in the socket until there are
+    /// enough for a wake-up would not count as progress.
+    pub(crate) fn counts_each_byte(&self) -> bool {
+        self.is_slow.get()
     }
 
-    /// Records that the peer has read a piece of the response.
-    pub(crate) fn sent_piece(&self) {
-        self.sending.set(self.sending.get().map(|sending| Sending { quiet_ticks: 0, ..sending }));
+    /// Records that responses are being sent, or that the peer has read a piece of them.
+    pub(crate) fn begin_sending(&self) {
+        self.sending.set(Some(0));
     }
 
     /// Records that the response was sent.
@@ -316,20 +266,25 @@ impl Watch {
         .await
     }
 
-    /// Called once per tick: checks the connection's timeouts.
-    pub fn tick(&self, timeouts: Timeouts, wanted: Kinds) {
-        if let Some(sending) = self.sending.get() {
+    /// Called once per tick: checks the connection's timeouts. Others wait for the budgets in `wanted`.
+    pub(crate) fn tick(&self, timeouts: Timeouts, wanted: BudgetSet) {
+        // No task waits for a buffer. Their shortage only shortens the time for a frame that is in one.
+        let lacks_buffers = wanted.has(BudgetId::Buffers);
+        let is_wanted = self.holdings.has_any(wanted.without(BudgetId::Buffers));
+        if let Some(quiet_ticks) = self.sending.get() {
             // Nothing is received while a response is being sent, so only the send timeout applies.
-            return self.judge_sending(sending, timeouts, wanted);
+            return self.judge_sending(quiet_ticks, timeouts, is_wanted);
         }
-        let behind_polls = Kinds { pinned: false, ..wanted };
-        if self.requests_in_flight.get() > 0 && behind_polls != Kinds::default() {
+        if wanted.has(BudgetId::Polls) && self.holdings.of(BudgetId::Polls) > 0 {
             self.hurry();
             self.wake();
         }
         let activity = self.activity.get();
         if matches!(activity, Activity::Paused | Activity::InLine) {
             return;
+        }
+        if matches!(activity, Activity::Probing | Activity::Large) && !self.is_slow.replace(true) {
+            self.wake();
         }
         let quiet = self.quiet_ticks.get().saturating_add(1);
         self.quiet_ticks.set(quiet);
@@ -344,22 +299,20 @@ impl Watch {
                 self.interrupt()
             }
             Activity::Idle => {}
-            Activity::InLineHolding if quiet >= timeouts.request_ticks => {
-                self.kill(CloseReason::NoMemory);
-            }
-            Activity::InLineHolding => {}
             _ if idle => self.kill(CloseReason::StalledFrame),
             Activity::Inline => self.judge_frame(timeouts, None),
             Activity::Filling => {
-                self.judge_frame(timeouts, wanted.filling.then_some(FILLING_WINDOW_BYTES));
+                self.judge_frame(timeouts, lacks_buffers.then_some(FILLING_WINDOW_BYTES));
             }
             Activity::Probing => {
-                self.judge_frame(timeouts, wanted.probing.then_some(PROBING_WINDOW_BYTES));
+                self.judge_frame(
+                    timeouts,
+                    (lacks_buffers || is_wanted).then_some(PROBING_WINDOW_BYTES),
+                );
             }
             Activity::Large => {
-                let least = if wanted.large { LARGE_WINDOW_BYTES } else { 1 };
-                self.judge_frame(timeouts, Some(least));
-                if wanted.large && quiet > timeouts.request_ticks.div_ceil(4) {
+                self.judge_frame(timeouts, Some(if is_wanted { LARGE_WINDOW_BYTES } else { 1 }));
+                if is_wanted && quiet > timeouts.request_ticks.div_ceil(4) {
                     self.kill(CloseReason::StalledFrame);
                 }
             }
@@ -389,10 +342,9 @@ impl Watch {
     /// wait for memory that it holds. In that case the peer must read everything within the timeout
     /// that otherwise applies to each 256 KiB. Without that, a slow reader could hold large
     /// responses and later requests in memory for hours.
-    fn judge_sending(&self, sending: Sending, timeouts: Timeouts, wanted: Kinds) {
-        let quiet_ticks = sending.quiet_ticks.saturating_add(1);
-        self.sending.set(Some(Sending { quiet_ticks, ..sending }));
-        let is_wanted = sending.keeps.and(Kinds::of(self.activity.get())).meets(wanted);
+    fn judge_sending(&self, quiet_ticks: u32, timeouts: Timeouts, is_wanted: bool) {
+        let quiet_ticks = quiet_ticks.saturating_add(1);
+        self.sending.set(Some(quiet_ticks));
         let limit = match is_wanted {
             true => timeouts.response_ticks.div_ceil(WANTED_HASTE).max(2),
             false => timeouts.response_ticks,
@@ -409,7 +361,7 @@ pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Ticks after which an idle connection gives its buffer back.
 const REST_TICKS: u32 = 2;
 /// Bytes that a small frame in a pooled buffer must deliver per
-/// `odradek.request.progress.timeout.ms` while others wait for such buffers: 400 bytes/s with the
+/// `odradek.request.progress.timeout.ms` while such buffers are short: 400 bytes/s with the
 /// default of 10 s.
 const FILLING_WINDOW_BYTES: usize = 4 << 10;
 /// Bytes that the first 64 KiB of a large frame must deliver per request progress timeout while
@@ -430,22 +382,37 @@ mod tests {
 
     const TIMEOUTS: Timeouts =
         Timeouts { idle_ticks: Some(600), request_ticks: 10, response_ticks: 30 };
-    const CALM: Kinds =
-        Kinds { filling: false, probing: false, large: false, working: false, pinned: false };
-    const TIGHT: Kinds =
-        Kinds { filling: true, probing: true, large: true, working: true, pinned: true };
+    const CALM: BudgetSet = BudgetSet::NONE;
+    const TIGHT: BudgetSet = CALM
+        .with(BudgetId::Buffers)
+        .with(BudgetId::ProduceFrames)
+        .with(BudgetId::Reads)
+        .with(BudgetId::Polls)
+        .with(BudgetId::Responses);
 
-    fn after(activity: Activity, ticks: u32, pressure: Kinds) -> Option<CloseReason> {
+    /// A connection in `activity` that holds a byte of each of these budgets.
+    fn holding(activity: Activity, budgets: &[BudgetId]) -> Watch {
         let watch = Watch::new();
         watch.enter(activity);
+        budgets.iter().for_each(|id| watch.holdings.add(*id, 1));
+        match activity {
+            Activity::Filling | Activity::Probing => watch.holdings.add(BudgetId::Buffers, 1),
+            Activity::Large => watch.holdings.add(BudgetId::ProduceFrames, 1),
+            _ => {}
+        }
+        watch
+    }
+
+    fn after(activity: Activity, ticks: u32, pressure: BudgetSet) -> Option<CloseReason> {
+        let watch = holding(activity, &[]);
         (0..ticks).for_each(|_| watch.tick(TIMEOUTS, pressure));
         watch.killed()
     }
 
     /// Simulates a frame that delivers `bytes` per tick. Returns whether the connection is closed
     /// as too slow.
-    fn trickle(activity: Activity, bytes: usize, ticks: u32, pressure: Kinds) -> bool {
-        let watch = Watch::new();
+    fn trickle(activity: Activity, bytes: usize, ticks: u32, pressure: BudgetSet) -> bool {
+        let watch = holding(activity, &[]);
         for _ in 0..ticks {
             watch.enter(activity);
             watch.received(bytes);
@@ -467,7 +434,6 @@ mod tests {
             assert!(after(begun, 9, TIGHT).is_none());
             assert!(matches!(after(begun, 10, TIGHT), Some(CloseReason::StalledFrame)));
         }
-        assert!(matches!(after(Activity::InLineHolding, 10, TIGHT), Some(CloseReason::NoMemory)));
         assert!(after(Activity::InLine, 10_000, TIGHT).is_none());
         assert!(after(Activity::Large, 9, CALM).is_none());
         assert!(matches!(after(Activity::Large, 10, CALM), Some(CloseReason::StalledFrame)));
@@ -494,12 +460,21 @@ mod tests {
 
     #[test]
     fn each_kind_of_memory_has_its_own_pressure() {
-        let probing = Kinds { probing: true, ..CALM };
-        let filling = Kinds { filling: true, ..CALM };
-        assert!(after(Activity::Filling, 20, probing).is_none());
-        assert!(after(Activity::Probing, 20, filling).is_none());
-        assert!(after(Activity::Filling, 10, filling).is_some());
-        assert!(after(Activity::Probing, 10, probing).is_some());
+        let (buffers, frames) = (CALM.with(BudgetId::Buffers), CALM.with(BudgetId::ProduceFrames));
+        assert!(after(Activity::Filling, 20, frames).is_none());
+        assert!(after(Activity::Filling, 10, buffers).is_some());
+        assert!(after(Activity::Large, 4, buffers.with(BudgetId::ReadFrames)).is_none());
+        assert!(after(Activity::Large, 4, frames).is_some());
+    }
+
+    #[test]
+    fn a_large_frame_that_takes_long_counts_each_byte() {
+        let watch = holding(Activity::Large, &[]);
+        assert!(!watch.counts_each_byte());
+        watch.tick(TIMEOUTS, CALM);
+        assert!(watch.counts_each_byte());
+        watch.frame_ended();
+        assert!(!watch.counts_each_byte());
     }
 
     #[test]
@@ -539,8 +514,7 @@ mod tests {
         for (activity, killed) in
             [(Activity::Idle, false), (Activity::Filling, true), (Activity::Large, true)]
         {
-            let watch = Watch::new();
-            watch.enter(activity);
+            let watch = holding(activity, &[]);
             watch.set_in_flight(1);
             (0..1000).for_each(|_| watch.tick(TIMEOUTS, TIGHT));
             assert_eq!(watch.killed().is_some(), killed, "{activity:?}");
@@ -549,15 +523,16 @@ mod tests {
 
     #[test]
     fn a_reader_is_hurried_for_the_memory_it_keeps() {
-        let pinned = Kinds { pinned: true, ..CALM };
+        let (pinned, only_pinned) = (&[BudgetId::Responses][..], CALM.with(BudgetId::Responses));
+        let buffer = &[BudgetId::Buffers][..];
         let cases =
-            [(pinned, CALM, 30), (CALM, TIGHT, 30), (pinned, TIGHT, 3), (pinned, pinned, 3)];
+            [(pinned, CALM, 30), (buffer, TIGHT, 30), (pinned, TIGHT, 3), (pinned, only_pinned, 3)];
         for (keeps, wanted, ticks) in cases {
-            let watch = Watch::new();
-            watch.begin_sending(keeps);
+            let watch = holding(Activity::Paused, keeps);
+            watch.begin_sending();
             (1..ticks).for_each(|_| watch.tick(TIMEOUTS, wanted));
             assert!(watch.killed().is_none(), "{keeps:?} {wanted:?}");
-            watch.sent_piece();
+            watch.begin_sending();
             (1..ticks).for_each(|_| watch.tick(TIMEOUTS, wanted));
             assert!(watch.killed().is_none(), "{keeps:?} {wanted:?}");
             watch.tick(TIMEOUTS, wanted);
@@ -567,46 +542,41 @@ mod tests {
 
     /// Whether a peer that reads one piece per tick, response after response, is closed within
     /// `ticks`.
-    fn trickled(keeps: Kinds, activity: Activity, wanted: Kinds, ticks: u32) -> bool {
-        let watch = Watch::new();
-        watch.enter(activity);
+    fn trickled(keeps: &[BudgetId], activity: Activity, wanted: BudgetId, ticks: u32) -> bool {
+        let watch = holding(activity, keeps);
         watch.set_in_flight(2);
         for tick in 0..ticks {
             if tick % 7 == 0 {
                 watch.end_sending();
-                watch.begin_sending(keeps);
             }
-            watch.sent_piece();
-            watch.tick(TIMEOUTS, wanted);
+            watch.begin_sending();
+            watch.tick(TIMEOUTS, CALM.with(wanted));
         }
         watch.killed().is_some()
     }
 
     #[test]
     fn a_reader_that_trickles_keeps_memory_only_while_nobody_waits() {
-        let large = Kinds { large: true, ..CALM };
-        let working = Kinds { working: true, ..CALM };
-        for keeps in [large, working] {
-            assert!(!trickled(keeps, Activity::Paused, CALM, 1000));
-            assert!(!trickled(keeps, Activity::Paused, keeps, 29));
-            assert!(trickled(keeps, Activity::Paused, keeps, 30));
+        let large = BudgetId::ProduceFrames;
+        for keeps in [large, BudgetId::Reads] {
+            assert!(!trickled(&[keeps], Activity::Paused, BudgetId::Admin, 1000));
+            assert!(!trickled(&[keeps], Activity::Paused, keeps, 29));
+            assert!(trickled(&[keeps], Activity::Paused, keeps, 30));
         }
-        assert!(!trickled(large, Activity::Paused, working, 1000), "others want other memory");
         // Memory held by a partly received request also counts while the responses before it are being sent.
-        assert!(trickled(CALM, Activity::Large, large, 30));
-        assert!(trickled(CALM, Activity::InLine, large, 30));
-        assert!(!trickled(CALM, Activity::Idle, large, 1000));
+        assert!(trickled(&[], Activity::Large, large, 30));
+        assert!(!trickled(&[], Activity::Idle, large, 1000));
     }
 
     #[test]
-    fn long_polls_are_hurried_while_others_wait() {
-        let watch = Watch::new();
-        watch.tick(TIMEOUTS, TIGHT);
-        assert!(!watch.is_hurried(), "it has none");
-        watch.set_in_flight(1);
-        watch.tick(TIMEOUTS, Kinds { pinned: true, ..CALM });
+    fn long_polls_are_hurried_while_others_lack_their_memory() {
+        let small = holding(Activity::Idle, &[BudgetId::Connections]);
+        small.tick(TIMEOUTS, TIGHT);
+        assert!(!small.is_hurried(), "it uses the connection's own amount");
+        let watch = holding(Activity::Idle, &[BudgetId::Polls]);
+        watch.tick(TIMEOUTS, TIGHT.without(BudgetId::Polls));
         assert!(!watch.is_hurried(), "they keep nothing of that");
-        watch.tick(TIMEOUTS, Kinds { working: true, ..CALM });
+        watch.tick(TIMEOUTS, TIGHT);
         assert!(watch.is_hurried());
         watch.calm();
         assert!(!watch.is_hurried());

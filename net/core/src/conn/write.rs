@@ -9,7 +9,7 @@ use super::close::CloseReason;
 use super::loans::Loans;
 use super::reply::Response;
 use super::socket::Socket;
-use super::watch::{Kinds, Watch};
+use super::watch::Watch;
 
 /// Sends as much of short responses, `bytes` in all, as the socket takes without waiting. Returns the number
 /// of bytes sent. Unless that is all of them, [`send`] must follow.
@@ -38,17 +38,16 @@ pub(super) fn try_send(
 }
 
 /// Sends the responses in order, except for the bytes that the socket has `taken` from [`try_send`].
-/// `parked` is the memory that later requests hold meanwhile. The connection is
-/// closed if the peer does not read each [`PIECE_BYTES`] within the response progress timeout.
+/// The connection is closed if the peer does not read each [`PIECE_BYTES`] within the response progress
+/// timeout.
 pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],
     mut taken: usize,
     watch: &Watch,
     loans: &Loans,
-    parked: Kinds,
 ) -> Result<(), CloseReason> {
-    watch.begin_sending(responses.iter().map(Response::keeps).fold(parked, Kinds::and));
+    watch.begin_sending();
     let loan = loans.begin_send();
     let mut later = responses.iter().flat_map(move |response| response.pieces_under(loan));
     let mut offered: Vec<Outgoing<'_>> = Vec::new();
@@ -96,7 +95,7 @@ impl Piece<'_> {
             .unless_killed(std::pin::pin!(stream.send_outgoing(&self.bufs)))
             .await?
             .map_err(CloseReason::Broken)?;
-        watch.sent_piece();
+        watch.begin_sending();
         self.bufs.clear();
         self.len = 0;
         Ok(())
@@ -153,7 +152,7 @@ mod tests {
                 assert_eq!(taken, room);
             }
             if taken < 10 {
-                send(&server, &responses, taken, &watch, &loans, Kinds::default()).await.unwrap();
+                send(&server, &responses, taken, &watch, &loans).await.unwrap();
             }
         };
         let receiving = async {
@@ -183,7 +182,7 @@ mod tests {
             let (watch, loans) = (Watch::new(), Loans::default());
             let responses = [response(), response()];
             for taken in 0..10 {
-                send(&server, &responses, taken, &watch, &loans, Kinds::default()).await.unwrap();
+                send(&server, &responses, taken, &watch, &loans).await.unwrap();
                 let (mut received, mut len) = ([0_u8; 16], 0);
                 while taken + len < 10 {
                     len += client.recv(&mut received[len..]).await.unwrap();

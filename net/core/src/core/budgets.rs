@@ -21,6 +21,8 @@ pub use self::table::BudgetId;
 pub struct Budgets {
     /// In the order of [`BudgetId::ALL`].
     pools: Box<[Arc<Pool>]>,
+    /// For each budget, a pool without bytes, which lends to one reservation at a time.
+    oversized: Box<[Arc<Pool>]>,
     /// For each budget, the last report of each core. A core takes this lock once a second.
     reports: Mutex<Vec<Vec<Usage>>>,
 }
@@ -58,6 +60,7 @@ impl Budgets {
         };
         Self {
             pools: BudgetId::ALL.iter().map(pool).collect(),
+            oversized: BudgetId::ALL.iter().map(|_| Arc::new(Pool::new(0, cores))).collect(),
             reports: Mutex::new(vec![vec![Usage::default(); cores]; BudgetId::ALL.len()]),
         }
     }
@@ -66,12 +69,25 @@ impl Budgets {
         &self.pools[id as usize]
     }
 
+    /// The pool for reservations that are too large for [`Budgets::pool`].
+    pub(crate) fn oversized(&self, id: BudgetId) -> &Arc<Pool> {
+        &self.oversized[id as usize]
+    }
+
     /// Replaces a core's last report about these budgets.
     pub fn report(&self, core: CoreId, usages: Vec<(BudgetId, Usage)>) {
         let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
         for (id, usage) in usages {
             reports[id as usize][core.index()] = usage;
         }
+    }
+
+    /// The budgets that have been full for so long that the cores should name their users.
+    pub(crate) fn long_full(&self) -> Vec<BudgetId> {
+        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_long = |usage: &Usage| usage.full_for >= STAYS_FULL / 2;
+        let is_full = |id: &BudgetId| reports[*id as usize].iter().any(is_long);
+        BudgetId::ALL.iter().copied().filter(is_full).collect()
     }
 
     /// Every budget, in the order of [`BudgetId::ALL`].

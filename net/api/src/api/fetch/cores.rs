@@ -22,7 +22,7 @@ impl Plan {
                 seen = partitions.pauses_seen();
             }
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
-            let charge = self.pinned(cx).try_acquire(self.max_bytes);
+            let charge = self.try_reserve(cx);
             let may_read = charge.as_ref().map(Ticket::bytes);
             match &mut watches {
                 None => self.locate(cx, found, over, may_read).await,

@@ -18,8 +18,8 @@
 //! between its long polls (`watch`), so that only cores with something new are called.
 //!
 //! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
-//! returns early, with what it has, when a request that must not overtake it arrives, or when other
-//! requests wait for the core's memory. It also ends after five minutes, whatever its `max_wait_ms`
+//! returns early, with what it has, when a request that must not overtake it arrives, or when the
+//! memory for long polls is full. It also ends after five minutes, whatever its `max_wait_ms`
 //! (`plan::MAX_WAIT`).
 //!
 //! A follower (replica id 0 or higher) reads up to the log end offset. Its fetch offset shows what
@@ -81,7 +81,7 @@ impl Plan {
         let deadline = now + self.max_wait;
         loop {
             let over = now >= deadline || cx.is_hurried();
-            let charge = self.pinned(cx).try_acquire(self.max_bytes);
+            let charge = self.try_reserve(cx);
             self.locate(cx, found, over, charge.as_ref().map(Ticket::bytes)).await;
             let Some(until) = self.wait_until(cx, found, deadline, over) else {
                 if plan::has_records(found) {

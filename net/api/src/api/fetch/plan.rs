@@ -29,6 +29,7 @@ use crate::calls::sessions::{
     RequestedPartition, Resumed, Resuming, SessionCall, SessionResponse, TopicRef,
 };
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
+use crate::conn::memory::{OWN_FOLLOWER_RESPONSE_BYTES, OWN_RESPONSE_BYTES};
 use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
 use crate::core::deadlines::millis;
@@ -115,11 +116,12 @@ impl Request {
         // `of_replica` exempts the connection from quotas, so it needs CLUSTER_ACTION as well as a
         // replica id.
         cx.conn.of_replica.set(is_node && replica.is_some());
-        cx.conn.loans.set_allowed(is_node && replica.is_some_and(|it| is_registered(cx, it)));
+        cx.conn.of_registered.set(is_node && replica.is_some_and(|it| is_registered(cx, it)));
+        cx.conn.loans.set_allowed(cx.conn.of_registered.get());
         let limits = [
             size(request.max_bytes),
             usize::try_from(cx.core.node.config.fetch_max_bytes).unwrap_or(usize::MAX),
-            pinned(cx, replica).by_connection(),
+            pinned(cx).by_connection(),
             if replica.is_some() { usize::MAX } else { cx.fetch_bytes_max() },
         ];
         let max_bytes = limits.into_iter().min().expect("there are four");
@@ -292,7 +294,14 @@ impl Plan {
         let charge = match charge {
             Some(charge) => charge,
             None => {
-                let line = self.pinned(cx).acquire(granted_bytes(seen(), &grants));
+                // Other consumers hold that memory until they have read their responses.
+                cx.claimed.try_begin_long_poll(&cx.core.conns, &cx.conn);
+                let own_bytes = match cx.conn.of_registered.get() {
+                    true => OWN_FOLLOWER_RESPONSE_BYTES,
+                    false => OWN_RESPONSE_BYTES,
+                };
+                let (bytes, holder) = (granted_bytes(seen(), &grants), cx.conn.watch.holdings());
+                let line = Box::pin(pinned(cx).acquire(bytes, own_bytes, holder));
                 match select(pin!(cx.lost()), line).await {
                     Either::Left(_) => return None,
                     Either::Right((charge, _)) => charge,
@@ -325,9 +334,10 @@ impl Plan {
         self.parts().next().is_none() || has_enough(seen, self.min_bytes)
     }
 
-    /// The memory budget that the response's records are charged to until it is sent.
-    pub(super) fn pinned<'a>(&self, cx: &'a Cx) -> &'a Pinned {
-        pinned(cx, self.replica)
+    /// Reserves memory for the response's records, if some is free.
+    #[inline]
+    pub(super) fn try_reserve(&self, cx: &Cx) -> Option<Ticket> {
+        pinned(cx).try_acquire(self.max_bytes, cx.conn.watch.holdings())
     }
 
     #[inline]
@@ -366,11 +376,10 @@ pub(super) fn has_records(found: &[Result<Found, ErrorCode>]) -> bool {
     found.iter().flatten().any(|found| found.bytes > 0)
 }
 
-fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
-    match replica {
-        Some(_) => &cx.core.conns.pinned_by_replicas,
-        None => &cx.core.conns.pinned,
-    }
+/// The budget that the response's records are charged to until it is sent.
+fn pinned(cx: &Cx) -> &Pinned {
+    let memory = &cx.core.conns.memory;
+    if cx.conn.of_replica.get() { &memory.pinned_by_replicas } else { &memory.pinned }
 }
 
 /// Resolves and authorizes the partitions. A consumer needs READ on each topic. A follower needs

@@ -34,7 +34,12 @@ impl Plan {
         // After a start, the list of remote segments is usually loaded within moments.
         let is_loading = |it: &Found| it.source == Source::Failed(ErrorCode::REPLICA_NOT_AVAILABLE);
         let wait = if found.iter().flatten().any(is_loading) { wait / 10 } else { wait };
-        Box::pin(self.wait(cx, found, None, cx.core.rt.now() + wait))
+        let until = cx.core.rt.now() + wait;
+        Box::pin(async move {
+            if cx.begin_long_poll(until) {
+                self.wait(cx, found, None, until).await;
+            }
+        })
     }
 
     /// Until when to wait before the next check; `None` to respond now. `deadline` is the end of the
@@ -48,10 +53,11 @@ impl Plan {
         over: bool,
     ) -> Option<Instant> {
         let own = (!over && !self.is_enough(found)).then_some(deadline);
-        match found.iter().flatten().any(|found| found.source == Source::Downloading) {
+        let until = match found.iter().flatten().any(|found| found.source == Source::Downloading) {
             true => self.wait_for_downloads(cx, found, deadline, own),
             false => own,
-        }
+        };
+        until.filter(|until| cx.begin_long_poll(*until))
     }
 
     /// As in Kafka, a fetch with nothing to return waits for `remote.fetch.max.wait.ms`, whether its

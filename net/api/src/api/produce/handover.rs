@@ -14,7 +14,7 @@ use super::plan::Plan;
 use crate::api::Cx;
 
 /// Waits until the rejected partitions have other leaders, or this broker accepts batches again.
-pub(super) async fn wait(cx: &Cx, plan: &Plan<'_>, timeout: Duration) {
+pub(super) async fn wait(cx: &Cx, plan: &Plan, timeout: Duration) {
     let rt = &cx.core.rt;
     let Some(resumes_at) = cx.core.broker.handover_deadline() else { return };
     // The response must arrive before the client's own timeout.
@@ -23,7 +23,7 @@ pub(super) async fn wait(cx: &Cx, plan: &Plan<'_>, timeout: Duration) {
 }
 
 /// Whether the metadata names this broker as the leader of a partition that got NOT_LEADER_OR_FOLLOWER.
-fn leads_rejected(cx: &Cx, plan: &Plan<'_>) -> bool {
+fn leads_rejected(cx: &Cx, plan: &Plan) -> bool {
     let image = cx.image();
     let is_rejected = |at: &usize| {
         let outcome = plan.parts[*at].outcome().as_ref();
@@ -31,7 +31,7 @@ fn leads_rejected(cx: &Cx, plan: &Plan<'_>) -> bool {
     };
     plan.topics.iter().any(|topic| {
         let known = match topic.id.is_zero() {
-            true => image.topics().named(topic.name),
+            true => image.topics().named(topic.name()),
             false => image.topics().get(TopicId(topic.id)),
         };
         topic.parts.clone().filter(is_rejected).any(|at| {

@@ -49,12 +49,12 @@ impl From<Failure> for Part {
 
 impl Serve<ApiCore> for ProduceCall {
     async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
-        let Self { acks, timeout, parts, txn } = call;
+        let Self { acks, timeout, parts, txn, frame } = call;
         let mut parts: Parts<Part> = match txn {
             None => parts.into_iter().map(|part| Part::Routed(core.id(), part)).collect(),
             Some(txn) => Box::pin(in_txn::append_all(&core, &txn, parts, acks)).await,
         };
-        serve(&core, &mut parts, acks, timeout).await;
+        serve(&core, &mut parts, acks, timeout, frame).await;
         let outcome = |part| match part {
             Part::Done(outcome) => outcome,
             _ => unreachable!("every part was served"),
@@ -63,13 +63,21 @@ impl Serve<ApiCore> for ProduceCall {
     }
 }
 
-/// Appends the parts that are not appended yet, and for acks=all waits for the high watermark.
-pub(super) async fn serve(core: &ApiCore, parts: &mut [Part], acks: Acks, timeout: Duration) {
+/// Appends the parts that are not appended yet, and for acks=all waits for the high watermark. `frame`
+/// stands for the memory of the records, and is dropped before that wait.
+pub(super) async fn serve(
+    core: &ApiCore,
+    parts: &mut [Part],
+    acks: Acks,
+    timeout: Duration,
+    frame: impl Sized,
+) {
     let options = options(acks, None);
     if !parts.iter_mut().all(|part| append_now(core, part, options)) {
         // Once one append has to wait, the following ones start after it, in order.
         Box::pin(join_all(parts.iter_mut().map(|part| append(core, part, options)))).await;
     }
+    drop(frame);
     if acks == Acks::All {
         return commit::wait(core, parts, timeout).await;
     }

@@ -6,6 +6,7 @@ use engine::batch::BatchHeader;
 use engine::buf::Slice;
 use engine::partition::Acks;
 use replication::controller::names::is_internal;
+use smallvec::SmallVec;
 use wire::error_code::ErrorCode;
 use wire::msg::produce::ProduceRequest;
 use wire::primitives::{Records, Uuid};
@@ -21,8 +22,8 @@ use crate::error_codes::check_codec;
 
 /// All that is needed to serve a request and to respond, so that it is not decoded again.
 #[derive(Default)]
-pub(super) struct Plan<'a> {
-    pub(super) topics: Parts<PlannedTopic<'a>>,
+pub(super) struct Plan {
+    pub(super) topics: Parts<PlannedTopic>,
     /// The partitions of all topics, in request order.
     pub(super) parts: Parts<Part>,
     /// The partition index of each part.
@@ -35,16 +36,41 @@ pub(super) struct Plan<'a> {
 }
 
 /// A topic as the request names it.
-pub(super) struct PlannedTopic<'a> {
-    pub(super) name: &'a str,
+pub(super) struct PlannedTopic {
+    /// A copy, because the response needs it after the frame is freed.
+    name: SmallVec<[u8; 48]>,
     pub(super) id: Uuid,
     pub(super) parts: Range<usize>,
 }
 
-impl<'a> Plan<'a> {
+impl PlannedTopic {
+    #[inline]
+    pub(super) fn name(&self) -> &str {
+        match self.name.as_slice() {
+            [] => "",
+            name => str::from_utf8(name).expect("it is a copy of a string"),
+        }
+    }
+}
+
+impl Plan {
+    /// Whether the copy of a name is longer than what the request has reserved for it. No topic has such a name.
+    pub(super) fn has_long_names(&self) -> bool {
+        self.topics.iter().any(|topic| topic.name.len() > NAME_BYTES_MAX)
+    }
+
+    pub(super) fn reject_all(&mut self, code: ErrorCode) {
+        self.parts.fill_with(|| Part::rejected(code));
+        (self.routed_bytes, self.needs_other_cores) = (None, false);
+    }
+
     /// Adds the partitions of a [`usual`] request, and returns its other fields. Does nothing for any other
     /// request, or if it would have to wait for memory.
-    pub(super) fn add_usual(&mut self, cx: &Cx, frame: &'a Frame) -> Option<ProduceRequest<'a>> {
+    pub(super) fn add_usual<'a>(
+        &mut self,
+        cx: &Cx,
+        frame: &'a Frame,
+    ) -> Option<ProduceRequest<'a>> {
         let mut partitions = Parts::new();
         let (request, topic) = usual::read(&frame.bytes, cx.version, &mut partitions)?;
         if cx.core.rt.is_simulated() {
@@ -58,7 +84,7 @@ impl<'a> Plan<'a> {
     }
 
     #[inline(never)]
-    pub(super) fn add_decoded(&mut self, cx: &Cx, frame: &Frame, request: &ProduceRequest<'a>) {
+    pub(super) fn add_decoded(&mut self, cx: &Cx, frame: &Frame, request: &ProduceRequest<'_>) {
         for topic in &request.topic_data {
             let partitions = topic.partition_data.iter().map(|data| {
                 let bytes: &[u8] = match data.records {
@@ -71,7 +97,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn add(
+    fn add<'a>(
         &mut self,
         cx: &Cx,
         frame: &Frame,
@@ -84,6 +110,7 @@ impl<'a> Plan<'a> {
             None => cx.with_topic(name, id, BY_ID, |it| (it.id, is_internal(&it.name))),
         };
         let (first, count) = (self.parts.len(), partitions.len());
+        let name = SmallVec::from_slice(name.as_bytes());
         self.topics.push(PlannedTopic { name, id, parts: first..first + count });
         if count > 1 {
             self.parts.reserve(count);
@@ -128,5 +155,7 @@ pub(super) fn acks_of(request: &ProduceRequest<'_>) -> Result<Acks, ErrorCode> {
     }
 }
 
+/// Kafka's limit on the length of a topic's name.
+const NAME_BYTES_MAX: usize = 249;
 /// Client id of Kafka's administration tools.
 const ADMIN_CLIENT: &str = "__admin_client";

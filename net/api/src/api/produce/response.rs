@@ -17,13 +17,13 @@ use crate::calls::{Failure, Parts};
 use crate::conn::reply::{Reply, RequestError};
 
 /// With `acks=0`, only closing the connection reports an error.
-pub(super) fn unacknowledged(plan: &Plan<'_>) -> Reply {
+pub(super) fn unacknowledged(plan: &Plan) -> Reply {
     for topic in &plan.topics {
         for at in topic.parts.clone() {
             if let Err(rejection) = plan.parts[at].outcome() {
                 let Failure { code, message } = &rejection.failure;
                 let message = message.as_deref().unwrap_or(code.message());
-                let reason = format!("{}-{}: {code}: {message}", topic.name, plan.indexes[at]);
+                let reason = format!("{}-{}: {code}: {message}", topic.name(), plan.indexes[at]);
                 return Reply::Close(RequestError::Unacknowledged(reason));
             }
         }
@@ -31,12 +31,12 @@ pub(super) fn unacknowledged(plan: &Plan<'_>) -> Reply {
     Reply::Silent
 }
 
-pub(super) fn build(cx: &Cx, plan: &Plan<'_>) -> Reply {
+pub(super) fn build(cx: &Cx, plan: &Plan) -> Reply {
     let (parts, indexes) = (plan.parts.as_slice(), plan.indexes.as_slice());
     if !usual::VERSIONS.contains(&cx.version) || parts.iter().any(|it| it.outcome().is_err()) {
         return build_by_schema(cx, plan);
     }
-    let topics = plan.topics.iter().map(|topic| ((topic.name, topic.id), topic.parts.clone()));
+    let topics = plan.topics.iter().map(|topic| ((topic.name(), topic.id), topic.parts.clone()));
     let partition = |at: usize| {
         let Ok(appended) = parts[at].outcome() else { unreachable!("no part has failed") };
         (indexes[at], [appended.first.0, appended.log_append_time_ms, appended.log_start.0])
@@ -51,7 +51,7 @@ pub(super) fn build(cx: &Cx, plan: &Plan<'_>) -> Reply {
 }
 
 #[inline(never)]
-fn build_by_schema(cx: &Cx, plan: &Plan<'_>) -> Reply {
+fn build_by_schema(cx: &Cx, plan: &Plan) -> Reply {
     let mut responses = Parts::with_capacity(plan.parts.len());
     for (part, index) in plan.parts.iter().zip(&plan.indexes) {
         responses.push(partition_response(*index, part.outcome()));
@@ -63,7 +63,7 @@ fn build_by_schema(cx: &Cx, plan: &Plan<'_>) -> Reply {
     let mut topics = Parts::with_capacity(plan.topics.len());
     for topic in &plan.topics {
         let own: &[_] = &responses[topic.parts.clone()];
-        let (name, topic_id) = (topic.name, topic.id);
+        let (name, topic_id) = (topic.name(), topic.id);
         topics.push(TopicProduceResponse { name, topic_id, partition_responses: own.into() });
     }
     cx.reply(&ProduceResponse {
@@ -84,13 +84,13 @@ fn has_moved(response: &PartitionProduceResponse<'_>) -> bool {
 fn name_leaders<'a>(
     image: &'a Image,
     cx: &'a Cx,
-    plan: &Plan<'_>,
+    plan: &Plan,
     responses: &mut [PartitionProduceResponse<'_>],
 ) -> Vec<NodeEndpoint<'a>> {
     let mut leaders = Leaders::new(image, cx);
     for topic in &plan.topics {
         let known = match topic.id.is_zero() {
-            true => image.topics().named(topic.name),
+            true => image.topics().named(topic.name()),
             false => image.topics().get(TopicId(topic.id)),
         };
         for response in responses[topic.parts.clone()].iter_mut().filter(|it| has_moved(it)) {

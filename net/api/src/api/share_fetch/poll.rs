@@ -17,6 +17,7 @@ use crate::api::Cx;
 use crate::api::share_plan::Slot;
 use crate::calls::share_partitions::{ShareLimits, ShareWait};
 use crate::conn::budget::{PRESSED_BYTES, Ticket};
+use crate::conn::memory::OWN_RESPONSE_BYTES;
 use crate::mesh::held::HELD;
 
 /// Why a wait for records has ended.
@@ -47,6 +48,9 @@ impl Fetch {
                 return pinned;
             }
             drop(pinned);
+            if !cx.begin_long_poll(deadline) {
+                return None;
+            }
             if let Err(late) = allowed {
                 // The queues would wake this fetch at once.
                 let until = deadline.min(cx.core.rt.now() + late);
@@ -105,14 +109,15 @@ impl Fetch {
     /// Reserves cache memory for the response; `None` if the client has disconnected. The reservation lasts
     /// through the commit, so it follows the session's responses instead of the client's generous limit.
     async fn reserve(&self, cx: &Cx, allowed: usize) -> Option<Ticket> {
-        let budget = &cx.core.conns.pinned;
+        let (budget, holder) = (&cx.core.conns.memory.pinned, cx.conn.watch.holdings());
         let most = self.limits.max_bytes.min(budget.by_connection()).min(allowed);
         let most = most.min(cx.core.node.config.fetch_max_bytes as usize);
         let bytes = most.min(PRESSED_BYTES.max(2 * self.session.response_bytes));
-        if let Some(ticket) = budget.try_acquire(bytes) {
+        if let Some(ticket) = budget.try_acquire(bytes, holder) {
             return Some(ticket);
         }
-        match select(pin!(cx.lost()), budget.acquire(bytes.min(PRESSED_BYTES))).await {
+        let line = pin!(budget.acquire(bytes.min(PRESSED_BYTES), OWN_RESPONSE_BYTES, holder));
+        match select(pin!(cx.lost()), line).await {
             Either::Left(_) => None,
             Either::Right((ticket, _)) => Some(ticket),
         }

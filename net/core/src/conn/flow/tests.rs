@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use engine::rt::Stream;
+use futures_util::FutureExt;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::header::RequestHeader;
@@ -16,10 +17,10 @@ use wire::writer::Writer;
 use super::*;
 use crate::calls::connections::ConnectionSlot;
 use crate::calls::connections::{Identity, Principal};
-use crate::conn::budget::BudgetWait;
+use crate::conn::budget::Ticket;
+use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Records, RequestError};
-use crate::conn::watch::Kinds;
 use crate::testing::{BareCores, Client, frame, frame_bytes};
 
 type Job = Pin<Box<dyn Future<Output = Reply>>>;
@@ -30,8 +31,16 @@ struct Charging(Rc<ConnCore>);
 struct Charged {
     frame: Frame,
     order: Order,
-    turn: Option<BudgetWait>,
+    ticket: Option<Ticket>,
     large: bool,
+}
+
+fn order_of(key: i16) -> Order {
+    match key {
+        0 => Order::Pipelined,
+        1 => Order::Serial,
+        _ => Order::Ordered,
+    }
 }
 
 impl Service for Charging {
@@ -43,14 +52,12 @@ impl Service for Charging {
 
     fn read(self: &Rc<Self>, _: &Rc<Conn>, frame: Frame) -> Result<Charged, RequestError> {
         let header = RequestHeader::decode(&mut Cursor::new(&frame.bytes)).expect("a header");
-        let order = match header.api {
-            ApiKey::Produce => Order::Pipelined,
-            ApiKey::Fetch => Order::Serial,
-            _ => Order::Ordered,
-        };
-        let large = frame.ticket.is_some();
-        let turn = (!large).then(|| self.0.memory.serving.acquire(frame.bytes.len() + 4096));
-        Ok(Charged { frame, order, turn, large })
+        let (order, large) = (order_of(header.api.key()), frame.ticket.is_some());
+        Ok(Charged { frame, order, ticket: None, large })
+    }
+
+    fn announced(self: &Rc<Self>, _: &Rc<Conn>, key: i16, _: i16) -> (Order, Class) {
+        (order_of(key), Class::Produce)
     }
 
     fn closed(&self, _: &Conn) {}
@@ -69,16 +76,16 @@ impl Request for Charged {
         self.large
     }
 
-    fn keeps(&self) -> Kinds {
-        Kinds { large: self.large, ..Kinds::default() }
+    fn class(&self) -> Class {
+        Class::Produce
     }
 
-    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(turn) = &mut self.turn else { return Poll::Ready(()) };
-        Pin::new(turn).poll(cx).map(|ticket| {
-            self.frame.ticket = Some(ticket);
-            self.turn = None;
-        })
+    fn start_bytes(&self) -> usize {
+        4096 + if self.large { 0 } else { self.frame.bytes.len() }
+    }
+
+    fn admit(&mut self, ticket: Ticket) {
+        self.ticket = Some(ticket);
     }
 
     async fn serve(self) -> Reply {
@@ -139,7 +146,8 @@ async fn serve(core: Rc<ConnCore>, addr: SocketAddr, jobs: Vec<Job>) {
         stream,
         receiving: None,
         next: None,
-        lane: Lane::new(IN_FLIGHT_MAX),
+        admission: Admission::default(),
+        lane: Lane::new(IN_FLIGHT_MAX, conn.watch.holdings()),
         ended: None,
         deaf: false,
         destination: None,
@@ -274,7 +282,7 @@ fn begun_without_a_turn(bursts: &'static [usize], response_bytes: usize) -> usiz
     let shell = BareCores::start(16, 1);
     let core = Rc::clone(&shell.cores[0]);
     let addr = SocketAddr::new(shell.ip, 9093);
-    let _turn = core.turn.try_acquire(1).expect("nobody has it");
+    let _turn = shell.cores[0].turn.0.lock().now_or_never().expect("nobody has it");
     let begun = Rc::new(Cell::new(0));
     let job = |_| -> Job {
         let begun = Rc::clone(&begun);

@@ -1,34 +1,44 @@
 //! The bytes of one budget, which all cores of a node share.
+//!
+//! A core that cannot borrow joins the pool's queue. Bytes that come back are credited to the cores in that
+//! order, and each core collects its credit. The queue's lock is taken only while the budget is full.
 
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use engine::ids::CoreId;
 
 /// A limit, and how much of it the cores have borrowed. The counters guard no other memory, so they need
 /// no ordering.
 #[derive(Debug)]
 pub struct Pool {
     limit: usize,
-    cores: usize,
     lent: AtomicUsize,
-    /// Whether one core has borrowed beyond the limit.
-    is_overdrawn: AtomicBool,
-    queues: Queues,
+    /// The cores that wait, each at most once.
+    queue: Mutex<VecDeque<Want>>,
+    /// The length of `queue`, for readers without the lock.
+    queued: AtomicUsize,
+    /// For each core, the bytes that were lent to it from the queue and that it has not collected.
+    credits: Box<[AtomicUsize]>,
 }
 
-/// The number of cores on which requests wait for the pool. Every release of memory reads it, so it must
-/// not share a cache line with the counters that change often.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-struct Queues(AtomicUsize);
+#[derive(Clone, Copy, Debug)]
+struct Want {
+    core: CoreId,
+    least: usize,
+    most: usize,
+}
 
 impl Pool {
     pub fn new(limit: usize, cores: usize) -> Self {
         Self {
             limit,
-            cores: cores.max(1),
             lent: AtomicUsize::new(0),
-            is_overdrawn: AtomicBool::new(false),
-            queues: Queues::default(),
+            queue: Mutex::default(),
+            queued: AtomicUsize::new(0),
+            credits: (0..cores.max(1)).map(|_| AtomicUsize::new(0)).collect(),
         }
     }
 
@@ -37,7 +47,7 @@ impl Pool {
     }
 
     pub fn cores(&self) -> usize {
-        self.cores
+        self.credits.len()
     }
 
     /// The bytes that all cores have borrowed, whether they use them or not.
@@ -60,29 +70,58 @@ impl Pool {
     pub fn give_back(&self, bytes: usize) {
         let before = self.lent.fetch_sub(bytes, Relaxed);
         assert!(before >= bytes, "a core gives back only what it has borrowed");
+        // If another core has the lock, the waiting cores' next `request` credits these bytes.
+        if self.has_queue()
+            && let Ok(mut queue) = self.queue.try_lock()
+        {
+            self.credit(&mut queue);
+        }
     }
 
-    /// Takes the right to exceed the limit by one reservation. Only one core has it at a time.
-    pub(crate) fn try_begin_overdraft(&self) -> bool {
-        !self.is_overdrawn.swap(true, Relaxed)
-    }
-
-    pub(crate) fn end_overdraft(&self) {
-        self.is_overdrawn.store(false, Relaxed);
-    }
-
-    /// The number of cores on which requests wait for this pool.
+    /// Whether any core waits.
     #[inline]
-    pub(crate) fn queues(&self) -> usize {
-        self.queues.0.load(Relaxed)
+    pub(crate) fn has_queue(&self) -> bool {
+        self.queued.load(Relaxed) > 0
     }
 
-    /// Counts or discounts the calling core in [`Pool::queues`].
-    pub(crate) fn count_queue(&self, has_queue: bool) {
-        match has_queue {
-            true => self.queues.0.fetch_add(1, Relaxed),
-            false => self.queues.0.fetch_sub(1, Relaxed),
-        };
+    /// Joins the queue, or changes the core's amounts in it. More than the limit is lent when nothing else is.
+    pub(crate) fn request(&self, core: CoreId, least: usize, most: usize) {
+        let (mut queue, want) = (self.lock(), Want { core, least, most });
+        match queue.iter_mut().find(|it| it.core == core) {
+            Some(known) => *known = want,
+            // A credit that has just arrived is the response to this request.
+            None if self.credits[core.index()].load(Relaxed) > 0 => {}
+            None => queue.push_back(want),
+        }
+        self.credit(&mut queue);
+    }
+
+    /// Leaves the queue. A credit may have arrived meanwhile.
+    pub(crate) fn cancel(&self, core: CoreId) {
+        let mut queue = self.lock();
+        queue.retain(|want| want.core != core);
+        self.credit(&mut queue);
+    }
+
+    /// Takes the bytes that were lent to the core from the queue.
+    pub(crate) fn collect(&self, core: CoreId) -> usize {
+        let credit = &self.credits[core.index()];
+        if credit.load(Relaxed) == 0 { 0 } else { credit.swap(0, Relaxed) }
+    }
+
+    fn credit(&self, queue: &mut VecDeque<Want>) {
+        while let Some(&Want { core, least, most }) = queue.front() {
+            let alone =
+                || self.lent.compare_exchange(0, least, Relaxed, Relaxed).ok().map(|_| least);
+            let Some(bytes) = self.try_borrow(least, most).or_else(alone) else { break };
+            self.credits[core.index()].fetch_add(bytes, Relaxed);
+            queue.pop_front();
+        }
+        self.queued.store(queue.len(), Relaxed);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Want>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -102,5 +141,28 @@ mod tests {
             (pool.lent(), pool.try_borrow(6, 6), pool.try_borrow(5, 0)),
             (95, None, Some(5))
         );
+    }
+
+    #[test]
+    fn cores_are_credited_in_the_order_of_their_requests() {
+        let pool = Pool::new(100, 3);
+        let credits = || [0, 1, 2].map(|core| pool.collect(CoreId(core)));
+        pool.borrow(100);
+        pool.request(CoreId(2), 30, 30);
+        pool.request(CoreId(1), 10, 20);
+        pool.give_back(20);
+        assert_eq!(credits(), [0, 0, 0], "the second would fit, but is behind the first");
+        pool.give_back(25);
+        assert_eq!((credits(), pool.has_queue()), ([0, 15, 30], false));
+    }
+
+    #[test]
+    fn more_than_the_limit_is_lent_to_one_core_at_a_time() {
+        let pool = Pool::new(0, 2);
+        pool.request(CoreId(0), 500, 500);
+        pool.request(CoreId(1), 700, 700);
+        assert_eq!([0, 1].map(|core| pool.collect(CoreId(core))), [500, 0]);
+        pool.give_back(500);
+        assert_eq!(pool.collect(CoreId(1)), 700);
     }
 }
