@@ -110,6 +110,23 @@ fn a_hung_follower_delays_only_the_connections_that_write_to_its_partitions() {
 }
 
 #[test]
+fn transactional_frames_leave_room_for_the_others() {
+    let full = Full::start(1, 1);
+    full.whole.run(async move |rt, addr| {
+        let mut request = produce("t0", 1, 400_000);
+        // A transactional id of one letter takes the place of the null, and the frame never ends.
+        request[19..21].copy_from_slice(b"\x02t");
+        crowd(&rt, addr, 20, &request[..100_000]).await;
+        rt.sleep(SECOND + SECOND / 2).await;
+        let (client, began) = (Client::connect(&rt, addr).await, rt.now());
+        client.send(&produce("t0", 1, 500_000)).await.expect("sent");
+        assert_eq!(first_offset(&client).await, 0);
+        assert!(rt.now().since(began) < SECOND, "it waited for no timeout");
+    });
+    assert_eq!(full.usage(BudgetId::TransactionFrames).waiting, 15);
+}
+
+#[test]
 fn a_small_request_does_not_overtake_one_that_waits_for_memory() {
     let full = Full::start(1, 1);
     full.whole.run(async move |rt, addr| {

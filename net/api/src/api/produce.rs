@@ -40,8 +40,7 @@ use super::{Cx, txns};
 use crate::calls::Failure;
 use crate::calls::produce::{FrameInUse, ProduceCall, ProducePart};
 use crate::calls::transactions::ProducingTxn;
-use crate::conn::budget::Ticket;
-use crate::conn::read::Frame;
+use crate::conn::read::{Frame, FrameTicket};
 use crate::conn::reply::Reply;
 use crate::core::deadlines::millis;
 
@@ -102,7 +101,7 @@ async fn call_owners(
     cx: &Cx,
     plan: &mut Plan,
     (acks, timeout, txn): (Acks, Duration, Option<Box<ProducingTxn>>),
-    reserved: Option<Ticket>,
+    reserved: Option<Box<FrameTicket>>,
 ) {
     let mut scatter = Scatter::new();
     for (slot, part) in plan.parts.iter_mut().enumerate() {
@@ -130,7 +129,7 @@ async fn call_owners(
 
 /// Releases the memory of a large frame when all owner cores have appended its records. It never returns.
 /// Most requests are committed before the first check, so a message from each core would cost more.
-async fn release_once_appended<T>(cx: &Cx, frame: Option<(Ticket, FrameInUse)>) -> T {
+async fn release_once_appended<T>(cx: &Cx, frame: Option<(Box<FrameTicket>, FrameInUse)>) -> T {
     if let Some((_reserved, in_use)) = frame {
         let mut pause = APPENDED_CHECK_MIN;
         while Arc::strong_count(&in_use) > 1 {

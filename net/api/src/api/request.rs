@@ -18,7 +18,7 @@ use crate::conn::claim::Claim;
 use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
-use crate::conn::service::{Request, Service};
+use crate::conn::service::{Announced, Request, Service};
 use crate::conn::{Conn, ConnCore, Order};
 
 /// A request that has not started.
@@ -26,8 +26,6 @@ use crate::conn::{Conn, ConnCore, Order};
 pub struct ApiRequest {
     cx: Cx,
     frame: Frame,
-    /// Whether the request is above 64 KiB. Memory for its full size was then reserved while it was read.
-    large: bool,
 }
 
 impl Service for ApiCore {
@@ -42,12 +40,22 @@ impl Service for ApiCore {
         ApiRequest::read(self, conn, frame)
     }
 
-    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, key: i16, version: i16) -> (Order, Class) {
+    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, head: &[u8]) -> Announced {
+        let field = |at: usize| i16::from_be_bytes([head[at], head[at + 1]]);
+        let (key, version) = (field(0), field(2));
         let is_announced = |row: &&Row| row.key.key() == key && row.is_on(conn.for_controllers);
         // A frame without a row is rejected when it has arrived.
         let Some(row) = TABLE.iter().find(is_announced).filter(|_| !conn.is_bare()) else {
-            return (Order::Ordered, Class::Reads);
+            return Announced {
+                order: Order::Ordered,
+                class: Class::Reads,
+                is_transactional: false,
+            };
         };
+        if row.key == ApiKey::Produce {
+            let is_transactional = has_transactional_id(head, version);
+            return Announced { order: row.order, class: row.class, is_transactional };
+        }
         let cx = Cx {
             core: Rc::clone(self),
             conn: Rc::clone(conn),
@@ -58,13 +66,23 @@ impl Service for ApiCore {
             started: self.rt.now(),
             claimed: Claim::default(),
         };
-        (row.order, cx.class())
+        Announced { order: row.order, class: cx.class(), is_transactional: false }
     }
 
     fn closed(&self, conn: &Conn) {
         super::share_sessions::connection_closed(self, conn);
     }
 }
+
+/// Whether the first field of a Produce request is not null. `head` is the beginning of its frame.
+fn has_transactional_id(head: &[u8], version: i16) -> bool {
+    let mut cur = Cursor::new(head);
+    let null = if version >= PRODUCE_FLEXIBLE { 0 } else { 0xff };
+    RequestHeader::decode(&mut cur).is_ok() && cur.rest().first().is_some_and(|byte| *byte != null)
+}
+
+/// The first version of Produce with compact strings.
+const PRODUCE_FLEXIBLE: i16 = 9;
 
 impl ApiRequest {
     /// Decodes the header. An unsupported API or version closes the connection, as in Kafka,
@@ -99,8 +117,7 @@ impl ApiRequest {
         };
         let body = frame.bytes.subslice_of(cur.rest());
         frame.bytes = body;
-        let large = frame.ticket.is_some();
-        Ok(Self { cx, frame, large })
+        Ok(Self { cx, frame })
     }
 
     /// A raw SASL message without a request header, as sent after SaslHandshake v0.
@@ -116,8 +133,7 @@ impl ApiRequest {
             started: core.rt.now(),
             claimed: Claim::default(),
         };
-        let large = frame.ticket.is_some();
-        Self { cx, frame, large }
+        Self { cx, frame }
     }
 }
 
@@ -127,11 +143,11 @@ impl Request for ApiRequest {
     }
 
     fn hurries(&self) -> bool {
-        self.large || self.order() != Order::Serial || self.cx.conn.of_replica.get()
+        self.is_large() || self.order() != Order::Serial || self.cx.conn.of_replica.get()
     }
 
     fn is_large(&self) -> bool {
-        self.large
+        self.frame.ticket.is_some()
     }
 
     fn class(&self) -> Class {
@@ -140,7 +156,7 @@ impl Request for ApiRequest {
 
     #[inline]
     fn start_bytes(&self) -> usize {
-        self.cx.row.budget_bytes + if self.large { 0 } else { self.frame.bytes.len() }
+        self.cx.row.budget_bytes + if self.is_large() { 0 } else { self.frame.bytes.len() }
     }
 
     #[inline]

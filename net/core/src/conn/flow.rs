@@ -278,16 +278,16 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     /// Whether the reader may take another buffer. A large frame stays in the socket until its request could
     /// start.
     fn may_fill(&mut self, cx: &mut Context<'_>, reader: &mut Reader) -> bool {
-        let Some((key, version, bytes)) = reader.announced() else { return true };
-        let (order, class) = self.service.announced(self.conn, key, version);
+        let Some((head, bytes)) = reader.announced() else { return true };
+        let announced = self.service.announced(self.conn, head);
         let (memory, watch) = (&*self.core.memory, &self.conn.watch);
         let is_only = self.lane.is_empty();
         if self.next.is_none()
-            && self.lane.admits(order)
+            && self.lane.admits(announced.order)
             && !watch.holdings().is_queued()
             && self.admission.poll_frame(cx, (memory, watch.holdings()), bytes, is_only).is_ready()
         {
-            reader.allow_large(memory.frames(class));
+            reader.allow_large(announced);
             return true;
         }
         if !is_only && !watch.is_hurried() {

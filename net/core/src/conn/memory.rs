@@ -132,7 +132,8 @@ impl Memory {
 
     /// All other bytes: requests that are being served, and the fields of unsent responses.
     pub(crate) fn working_bytes(&self) -> usize {
-        let all: usize = self.budgets().map(|budget| budget.used()).sum();
+        let counted_once = self.budgets().filter(|it| it.id() != BudgetId::TransactionFrames);
+        let all: usize = counted_once.map(|budget| budget.used()).sum();
         all - self.frame_bytes() - self.pinned_bytes()
     }
 }

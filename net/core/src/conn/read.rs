@@ -24,9 +24,10 @@ use std::task::{Context, Poll};
 
 use engine::buf::{FrameBuf, FramePool, Slice};
 
-use super::budget::{Budget, Ticket};
+use super::budget::{Budget, Holdings, Ticket};
 use super::framing::{BadPrefix, Prefix};
 use super::memory::Memory;
+use super::service::Announced;
 use super::socket::Socket;
 use super::watch::{Activity, Watch};
 use crate::core::budgets::BudgetId;
@@ -54,7 +55,14 @@ pub struct Frame {
     /// Header and body; only the body once the header has been decoded.
     pub bytes: Slice,
     /// The reservation of a large frame. A small one is a part of its request's reservation.
-    pub ticket: Option<Ticket>,
+    pub ticket: Option<Box<FrameTicket>>,
+}
+
+/// The reservation of a large frame. Dropping it releases the memory.
+#[derive(Debug)]
+pub struct FrameTicket {
+    _memory: Ticket,
+    _of_transactions: Option<Ticket>,
 }
 
 /// Why a receive returned no bytes.
@@ -81,8 +89,11 @@ pub struct Reader {
     next_size: usize,
     /// The peer has sent a complete large frame before, so the next one may get its full buffer at once.
     proven: bool,
-    /// The budget for the large frame at the head, once it may be reserved.
-    large: Option<Rc<Budget>>,
+    /// The large frame at the head, once it may reserve its memory.
+    large: Option<Announced>,
+    /// That frame's share of the budget `transaction_frames`. Transactional records wait for another node before
+    /// they are appended, so they must leave room for the others.
+    of_transactions: Option<Ticket>,
     /// Largest frame that the peer may send now.
     frame_bytes_max: Rc<Cell<usize>>,
 }
@@ -125,6 +136,7 @@ impl Reader {
             next_size: SMALL_MIN,
             proven: false,
             large: None,
+            of_transactions: None,
             frame_bytes_max,
         };
         reader.inline[..unread.len()].copy_from_slice(unread);
@@ -154,7 +166,10 @@ impl Reader {
         let ticket = if buf.kind == Kind::Large {
             (self.proven, self.large) = (true, None);
             assert_eq!(buf.len, 0, "a large buffer is filled with one frame");
-            self.buf.take().map(|buf| buf.ticket)
+            let _of_transactions = self.of_transactions.take();
+            self.buf
+                .take()
+                .map(|buf| Box::new(FrameTicket { _memory: buf.ticket, _of_transactions }))
         } else {
             None
         };
@@ -186,17 +201,17 @@ impl Reader {
         }
     }
 
-    /// The API key, the version and the size of a large frame at the head that has no budget yet.
-    pub(super) fn announced(&self) -> Option<(i16, i16, usize)> {
-        let whole = self.pending().len() + self.missing()?;
-        let &[_, _, _, _, a, b, c, d] = self.pending().first_chunk()?;
-        let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
-        (whole > SMALL_MAX && self.large.is_none()).then_some((key, version, whole))
+    /// The first bytes and the size of a large frame at the head that may not reserve its memory yet.
+    pub(super) fn announced(&self) -> Option<(&[u8], usize)> {
+        let (pending, missing) = (self.pending(), self.missing()?);
+        let whole = pending.len() + missing;
+        (whole > SMALL_MAX && pending.len() >= INLINE && self.large.is_none())
+            .then(|| (&pending[PREFIX..], whole))
     }
 
-    /// Lets the frame that was [announced](Self::announced) reserve its size from `budget`.
-    pub(super) fn allow_large(&mut self, budget: &Rc<Budget>) {
-        self.large = Some(Rc::clone(budget));
+    /// Lets the frame that was [announced](Self::announced) reserve its memory.
+    pub(super) fn allow_large(&mut self, announced: Announced) {
+        self.large = Some(announced);
     }
 
     /// Gives the buffers back if nothing is in them.
@@ -374,9 +389,8 @@ impl Reader {
             self.make_room_small(whole, &buffers, watch);
             return Ok(None);
         }
-        if let Some(large) =
-            self.large.as_ref().filter(|it| self.proven && whole <= it.usual_bytes_max())
-            && let Some(ticket) = large.try_acquire(whole, holder)
+        if self.proven
+            && let Some(ticket) = self.try_reserve_large(whole, holder)
         {
             self.replace(whole, ticket, Kind::Large);
             return Ok(None);
@@ -392,10 +406,30 @@ impl Reader {
         }
         watch.received(proof.len());
         watch.enter(Activity::InLine);
-        let large = self.large.as_ref().expect("the connection has allowed the frame");
-        let ticket = large.acquire(whole, holder).await;
+        let large = self.large.expect("the connection has allowed the frame");
+        if large.is_transactional {
+            let share = self.memory.budget(BudgetId::TransactionFrames).acquire(whole, holder);
+            self.of_transactions = Some(share.await);
+        }
+        let ticket = self.memory.frames(large.class).acquire(whole, holder).await;
         self.replace(whole, ticket, Kind::Large);
         Ok(Some(proof[0]))
+    }
+
+    /// Reserves the memory of the large frame at the head, if that is allowed and needs no wait.
+    fn try_reserve_large(&mut self, whole: usize, holder: &Rc<Holdings>) -> Option<Ticket> {
+        let large = self.large?;
+        let share = match large.is_transactional {
+            true => {
+                Some(self.memory.budget(BudgetId::TransactionFrames).try_acquire(whole, holder)?)
+            }
+            false => None,
+        };
+        let frames =
+            Some(self.memory.frames(large.class)).filter(|it| whole <= it.usual_bytes_max());
+        let ticket = frames?.try_acquire(whole, holder)?;
+        self.of_transactions = share;
+        Some(ticket)
     }
 
     /// Moves the received bytes into a buffer for small frames; the first frame is `whole` bytes

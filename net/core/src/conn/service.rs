@@ -18,11 +18,20 @@ pub trait Service: 'static {
     /// Reads the header of a request. An error closes the connection.
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
 
-    /// The order and the class of a request of which only the API key and the version have arrived.
-    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, key: i16, version: i16) -> (Order, Class);
+    /// What the first bytes of a large frame say about its request.
+    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, head: &[u8]) -> Announced;
 
     /// Releases what belongs to a connection that has closed. Its last requests may still be running.
     fn closed(&self, conn: &Conn);
+}
+
+/// A request whose frame has begun to arrive.
+#[derive(Clone, Copy, Debug)]
+pub struct Announced {
+    pub order: Order,
+    pub class: Class,
+    /// Whether it is a Produce with a transactional id, whose records may wait for the coordinator.
+    pub is_transactional: bool,
 }
 
 /// A request that has arrived and has not started.

@@ -63,8 +63,8 @@ impl Supply {
         if self.covers(needed) {
             return true;
         }
-        if self.borrowed.get() > self.kept || needed - used > self.pool.limit() / 4 {
-            // Cores that each kept a part of what they need could wait for each other.
+        if self.borrowed.get() > self.kept || needed - used > self.kept {
+            // What this core cannot use may be enough for another.
             self.release_above(used);
         }
         let least = needed - self.borrowed.get();

@@ -21,6 +21,7 @@ use crate::conn::budget::Ticket;
 use crate::conn::memory::Class;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Records, RequestError};
+use crate::conn::service::Announced;
 use crate::testing::{BareCores, Client, frame, frame_bytes};
 
 type Job = Pin<Box<dyn Future<Output = Reply>>>;
@@ -56,8 +57,12 @@ impl Service for Charging {
         Ok(Charged { frame, order, ticket: None, large })
     }
 
-    fn announced(self: &Rc<Self>, _: &Rc<Conn>, key: i16, _: i16) -> (Order, Class) {
-        (order_of(key), Class::Produce)
+    fn announced(self: &Rc<Self>, _: &Rc<Conn>, head: &[u8]) -> Announced {
+        Announced {
+            order: order_of(head[1].into()),
+            class: Class::Produce,
+            is_transactional: false,
+        }
     }
 
     fn closed(&self, _: &Conn) {}

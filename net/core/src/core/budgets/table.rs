@@ -54,7 +54,8 @@ use Limit::{ByConnection, Key, Parts};
 
 // The cache and the two budgets with keys take three quarters of `cores.memory.bytes`. The rows with
 // `Parts` share the last quarter. `Buffers` is no part of that sum, because the connections' own amounts
-// cover its memory: its limit only decides how much a connection reads ahead.
+// cover its memory: its limit only decides how much a connection reads ahead. `TransactionFrames` limits a
+// part of `ProduceFrames`.
 budgets! {
     Produce "produce" = Parts(12),
         "Produce requests with many partitions", CHECK_REPLICAS;
@@ -99,6 +100,9 @@ budgets! {
         "check the followers and their network, or raise cores.memory.bytes";
     Buffers "buffers" = Parts(16),
         "the buffers that connections receive into", MORE_MEMORY;
+    TransactionFrames "transaction_frames" = Key(|config| config.node_memory().requests / 2),
+        "the part of produce_frames that transactional requests may take",
+        "check that the followers of __transaction_state keep up, or raise queued.max.request.bytes";
     Connections "connections" = ByConnection,
         "the requests that each connection may always make", MORE_MEMORY;
 }
