@@ -207,20 +207,16 @@ impl Log {
     }
 
     /// Brings a closed segment's indexes into memory, from their files or by reading the segment.
+    ///
+    /// # Errors
+    /// `Retry` if the segment has left the log. Its files are gone, or belong to the one that replaced it.
     pub(super) fn load_indexes<'a>(
         &'a self,
         segment: &'a Rc<Segment>,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
-            if !self
-                .segments
-                .starting_at(segment.base)
-                .iter()
-                .any(|there| Rc::ptr_eq(there, segment))
-            {
-                // Compaction replaced the segment, and the files belong to the new one. The caller must
-                // look it up again.
-                return Ok(());
+            if !self.segments.contains(segment) {
+                return Err(LogError::Retry);
             }
             let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
             let mut indexes = indexes_from_files(&self.site.cx, segment, next).await?;

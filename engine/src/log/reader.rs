@@ -143,6 +143,9 @@ impl Log {
     }
 
     /// Repeats the lookup `lookup`, loading whatever it reports as missing, until it succeeds.
+    ///
+    /// # Errors
+    /// `Retry` if `lookup` insists on the indexes of a segment that has left the log.
     pub(crate) async fn retry_lookup<T>(
         self: &Rc<Self>,
         lookup: impl Fn(&Self, &Windows) -> Result<T, Missing>,

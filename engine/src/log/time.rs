@@ -15,9 +15,31 @@ use crate::compress::DecompressError;
 use crate::error::LogError;
 use crate::ids::Offset;
 
+/// Runs a search through a list of segments, and begins again if one of them was removed or replaced meanwhile.
+async fn search_again<T>(search: impl AsyncFn() -> Result<T, LogError>) -> Result<T, LogError> {
+    for _ in 0..SEARCHES_MAX {
+        match search().await {
+            Err(LogError::Retry) => {}
+            other => return other,
+        }
+    }
+    Err(LogError::Retry)
+}
+
+/// A compaction pass replaces segments one after another, so it can overtake a search more than once.
+const SEARCHES_MAX: usize = 8;
+
 impl Log {
     /// The first record at or after `at_ms`, from the log's start on and below offset `below`.
     pub(crate) async fn record_at_time(
+        self: &Rc<Self>,
+        at_ms: i64,
+        below: i64,
+    ) -> Result<Option<Dated>, LogError> {
+        search_again(async || self.search_time(at_ms, below).await).await
+    }
+
+    async fn search_time(
         self: &Rc<Self>,
         at_ms: i64,
         below: i64,
@@ -83,6 +105,10 @@ impl Log {
         self: &Rc<Self>,
         offset: i64,
     ) -> Result<Option<BatchHeader>, LogError> {
+        search_again(async || self.search_header(offset).await).await
+    }
+
+    async fn search_header(self: &Rc<Self>, offset: i64) -> Result<Option<BatchHeader>, LogError> {
         for segment in self.segments.starting_at(offset) {
             let found = self.retry_lookup(|log, windows| {
                 let relative = segment.relative(offset).unwrap_or(0);
@@ -102,6 +128,10 @@ impl Log {
         self: &Rc<Self>,
         below: i64,
     ) -> Result<Option<Dated>, LogError> {
+        search_again(async || self.search_newest(below).await).await
+    }
+
+    async fn search_newest(self: &Rc<Self>, below: i64) -> Result<Option<Dated>, LogError> {
         let log_start = self.log_start();
         let mut newest: Option<(i64, Rc<Segment>)> = None;
         for segment in self.segments.starting_at(log_start) {
