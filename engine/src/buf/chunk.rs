@@ -19,7 +19,10 @@ pub(crate) const BLOCK: usize = 4096;
 /// Hands out chunks and accounts for their memory.
 pub struct ChunkPool {
     rt: Rt,
-    leases: Rc<LeasePool<Rc<DmaBuf>>>,
+    /// The chunks for appends.
+    appended: Rc<LeasePool<Rc<DmaBuf>>>,
+    /// The chunks that were read from the device.
+    read: Rc<LeasePool<Rc<DmaBuf>>>,
 }
 
 /// Bytes of one file from the block-aligned position `start` on.
@@ -27,21 +30,22 @@ pub struct Chunk {
     start: u64,
     lease: Lease<Rc<DmaBuf>>,
     sealed: Cell<bool>,
+    /// The sum that includes this chunk's capacity until it is dropped.
+    counted_in: Cell<Option<Rc<Cell<usize>>>>,
 }
 
 impl ChunkPool {
     /// Creates a pool over the runtime's buffers. The runtime recycles them.
     #[must_use]
     pub fn new(rt: Rt) -> Self {
-        Self { rt, leases: LeasePool::new(drop) }
+        Self { rt, appended: LeasePool::new(drop), read: LeasePool::new(drop) }
     }
 
     /// An empty chunk of `bytes` (a power of two of at least one block) at file position `start`.
     #[must_use]
     pub fn take(&self, bytes: usize, start: u64) -> Rc<Chunk> {
         assert!(bytes.is_power_of_two() && bytes >= BLOCK, "chunk of {bytes} bytes");
-        let chunk = self.lease(self.rt.alloc(bytes), start);
-        Rc::new(chunk)
+        Rc::new(Chunk::new(&self.appended, self.rt.alloc(bytes), start))
     }
 
     /// As [`Self::take`], for a chunk that may be lent under a [`Loan`](crate::rt::Loan). A follower's socket may
@@ -49,36 +53,60 @@ impl ChunkPool {
     #[must_use]
     pub fn take_loanable(&self, bytes: usize, start: u64) -> Rc<Chunk> {
         assert!(bytes.is_power_of_two() && bytes >= BLOCK, "chunk of {bytes} bytes");
-        Rc::new(self.lease(self.rt.alloc_loanable(bytes), start))
+        Rc::new(Chunk::new(&self.appended, self.rt.alloc_loanable(bytes), start))
     }
 
     /// Wraps bytes that were read from file position `start` as a sealed chunk.
     #[must_use]
     pub fn adopt(&self, read: DmaBuf, start: u64) -> Rc<Chunk> {
-        let chunk = self.lease(read, start);
+        let chunk = Chunk::new(&self.read, read, start);
         chunk.lease.finish(chunk.lease.capacity());
         chunk.sealed.set(true);
         Rc::new(chunk)
     }
 
     /// The chunk memory that this core holds, and the memory that it has released but that slices still keep
-    /// alive.
+    /// alive. The call frees what they no longer refer to.
     #[must_use]
     pub fn usage(&self) -> PoolUsage {
-        self.leases.usage()
+        let (appended, read) = (self.appended.usage(), self.read.usage());
+        PoolUsage {
+            leased_bytes: appended.leased_bytes + read.leased_bytes,
+            pinned_bytes: appended.pinned_bytes + read.pinned_bytes,
+        }
     }
 
-    fn lease(&self, buf: DmaBuf, start: u64) -> Chunk {
-        assert!(start.is_multiple_of(BLOCK as u64), "chunk at unaligned position {start}");
-        let ptr = NonNull::new(buf.as_ptr().cast_mut()).expect("a buffer is never null");
-        // SAFETY: a `DmaBuf` owns its initialised bytes at a fixed address until dropped. From
-        // here on it is only read by the device, and only where it is filled.
-        let lease = unsafe { self.leases.lease(Rc::new(buf), ptr) };
-        Chunk { start, lease, sealed: Cell::new(false) }
+    /// The bytes of the chunks for appends that have not been dropped.
+    #[must_use]
+    pub fn appended_bytes(&self) -> usize {
+        self.appended.usage().leased_bytes
     }
 }
 
 impl Chunk {
+    fn new(leases: &Rc<LeasePool<Rc<DmaBuf>>>, buf: DmaBuf, start: u64) -> Self {
+        assert!(start.is_multiple_of(BLOCK as u64), "chunk at unaligned position {start}");
+        let ptr = NonNull::new(buf.as_ptr().cast_mut()).expect("a buffer is never null");
+        // SAFETY: a `DmaBuf` owns its initialised bytes at a fixed address until dropped. From
+        // here on it is only read by the device, and only where it is filled.
+        let lease = unsafe { leases.lease(Rc::new(buf), ptr) };
+        Self { start, lease, sealed: Cell::new(false), counted_in: Cell::new(None) }
+    }
+
+    /// Adds the chunk's capacity to `sum` until the chunk is dropped. A second call adds nothing.
+    pub(crate) fn count_in(&self, sum: &Rc<Cell<usize>>) {
+        self.uncount();
+        sum.set(sum.get() + self.capacity());
+        self.counted_in.set(Some(Rc::clone(sum)));
+    }
+
+    /// Ends the effect of [`Self::count_in`].
+    pub(crate) fn uncount(&self) {
+        if let Some(sum) = self.counted_in.take() {
+            sum.set(sum.get() - self.capacity());
+        }
+    }
+
     /// File position of the first byte.
     #[must_use]
     pub fn start(&self) -> u64 {
@@ -160,6 +188,12 @@ impl Chunk {
     fn index(&self, pos: u64) -> usize {
         assert!(pos >= self.start && pos <= self.end(), "position {pos} outside of a chunk");
         usize::try_from(pos - self.start).expect("a chunk is smaller than the address space")
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        self.uncount();
     }
 }
 

@@ -37,6 +37,10 @@ impl RecordsBuf {
         Self { chunk, position, missing: len }
     }
 
+    pub(crate) fn chunk(&self) -> &Chunk {
+        &self.chunk
+    }
+
     /// The bytes of records that have yet to arrive.
     #[must_use]
     pub fn missing(&self) -> usize {

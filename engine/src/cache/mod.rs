@@ -8,7 +8,7 @@ mod cold;
 mod tail;
 
 pub(crate) use cold::{Cold, WINDOW};
-pub(crate) use tail::{Tail, TailBudget};
+pub(crate) use tail::{Filler, Tail, TailBudget};
 
 /// Identifies one segment file on one core for the life of the process. It is never reused, so
 /// cached data cannot be mistaken for that of a new file with the same name.

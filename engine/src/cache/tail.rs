@@ -3,20 +3,35 @@
 //! A log's chunks are in file order and without a gap, from some position to the log's end. A later
 //! chunk may start inside an earlier one, because an unfinished block is copied to the next chunk.
 //! Across logs, the oldest chunk is evicted first.
+//!
+//! A chunk counts against the budget until it is dropped, whoever holds it. So the cache notifies a chunk's
+//! [`Filler`] when it needs the memory back.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use super::SegmentUid;
-use crate::buf::Chunk;
+use crate::buf::{BLOCK, Chunk};
 
 /// The memory budget that all tail caches of a core share.
 pub(crate) struct TailBudget {
     bytes_max: usize,
-    bytes: Cell<usize>,
+    /// The capacity of all chunks that were cached and have not been dropped.
+    bytes: Rc<Cell<usize>>,
+    logs: Cell<usize>,
     /// The eviction queue: one reference to its log for each cached chunk, oldest first.
     order: RefCell<VecDeque<Weak<Tail>>>,
+}
+
+/// What fills a chunk and writes it to the device. It may be in the middle of a call to the cache, and then
+/// ignores these calls.
+pub(crate) trait Filler {
+    /// The cache has dropped its reference to `chunk`, and there is another one.
+    fn evicted(&self, chunk: &Chunk);
+
+    /// The cache is far above its budget, and can evict a chunk only once it is written.
+    fn write_soon(self: Rc<Self>);
 }
 
 /// The cached tail of one log.
@@ -32,6 +47,7 @@ pub(crate) struct Tail {
 struct Cached {
     segment: SegmentUid,
     chunk: Rc<Chunk>,
+    filler: Weak<dyn Filler>,
     /// The file position up to which the chunk is written to the device. Unwritten bytes are never
     /// evicted.
     written: u64,
@@ -47,7 +63,24 @@ impl Cached {
 
 impl TailBudget {
     pub(crate) fn new(bytes_max: usize) -> Rc<Self> {
-        Rc::new(Self { bytes_max, bytes: Cell::new(0), order: RefCell::default() })
+        let (bytes, logs, order) = Default::default();
+        Rc::new(Self { bytes_max, bytes, logs, order })
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Whether chunks that cannot be evicted take more than the budget and the smallest chunk of each log.
+    #[inline]
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.bytes.get().saturating_sub(self.bytes_max) > self.logs.get() * LOG_BYTES
+    }
+
+    /// Counts a chunk that is not cached yet, and evicts others for it.
+    pub(crate) fn count(&self, chunk: &Chunk) {
+        chunk.count_in(&self.bytes);
+        self.make_room();
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -55,7 +88,7 @@ impl TailBudget {
     }
 
     /// Evicts written chunks, oldest first, until usage is within the budget or only unwritten
-    /// chunks are left.
+    /// chunks are left. If those take too much, has them written.
     fn make_room(&self) {
         let mut checks_left = self.order.borrow().len();
         while self.bytes.get() > self.bytes_max && checks_left > 0 {
@@ -66,11 +99,24 @@ impl TailBudget {
                 self.order.borrow_mut().push_back(first);
             }
         }
+        if self.is_overfull() {
+            self.request_writes();
+        }
+    }
+
+    /// Small appends wait in the journal for more, and each of them may keep a large chunk.
+    #[cold]
+    fn request_writes(&self) {
+        for tail in self.order.borrow().iter().filter_map(Weak::upgrade) {
+            let filler = tail.chunks.borrow().back().and_then(|newest| newest.filler.upgrade());
+            filler.into_iter().for_each(Filler::write_soon);
+        }
     }
 }
 
 impl Tail {
     pub(crate) fn new(budget: &Rc<TailBudget>) -> Rc<Self> {
+        budget.logs.update(|logs| logs + 1);
         Rc::new_cyclic(|me| Self {
             me: me.clone(),
             budget: Rc::clone(budget),
@@ -81,18 +127,18 @@ impl Tail {
 
     /// Adds the chunk that receives appends from now on. A chunk with the same start as an older
     /// one holds all of its bytes and replaces it.
-    pub(crate) fn push(&self, segment: SegmentUid, chunk: &Rc<Chunk>) {
+    pub(crate) fn push(&self, segment: SegmentUid, chunk: &Rc<Chunk>, filler: Weak<dyn Filler>) {
         let superseded = {
             let mut chunks = self.chunks.borrow_mut();
             let same = chunks
                 .back()
                 .is_some_and(|last| last.segment == segment && last.chunk.start() == chunk.start());
             let superseded = if same { chunks.pop_back() } else { None };
-            chunks.push_back(Cached { segment, chunk: Rc::clone(chunk), written: 0 });
+            chunks.push_back(Cached { segment, chunk: Rc::clone(chunk), filler, written: 0 });
             superseded
         };
-        self.budget.bytes.set(self.budget.bytes.get() + chunk.capacity());
-        self.release(superseded);
+        chunk.count_in(&self.budget.bytes);
+        drop(superseded);
         if self.claims.get() < self.chunks.borrow().len() {
             self.claims.set(self.claims.get() + 1);
             self.budget.order.borrow_mut().push_back(self.me.clone());
@@ -111,6 +157,11 @@ impl Tail {
             }
         }
         self.budget.make_room();
+    }
+
+    /// Whether `chunk` is the newest one in the cache.
+    pub(crate) fn ends_with(&self, chunk: &Rc<Chunk>) -> bool {
+        self.chunks.borrow().back().is_some_and(|newest| Rc::ptr_eq(&newest.chunk, chunk))
     }
 
     /// Whether this log's chunks take at least `bytes` of the budget.
@@ -145,7 +196,7 @@ impl Tail {
                     _ => return,
                 }
             };
-            self.release(last);
+            release(last);
         }
     }
 
@@ -159,7 +210,7 @@ impl Tail {
                     _ => return,
                 }
             };
-            self.release(first);
+            release(first);
         }
     }
 
@@ -173,7 +224,7 @@ impl Tail {
                 }
                 chunks.pop_front()
             };
-            self.release(first);
+            release(first);
         }
     }
 
@@ -194,20 +245,25 @@ impl Tail {
             }
         };
         self.claims.set(self.claims.get().saturating_sub(1));
-        self.release(first);
+        release(first);
         true
     }
+}
 
-    fn release(&self, cached: Option<Cached>) {
-        if let Some(cached) = cached {
-            self.budget.bytes.set(self.budget.bytes.get() - cached.chunk.capacity());
-        }
+fn release(cached: Option<Cached>) {
+    if let Some(Cached { chunk, filler, .. }) = cached
+        && Rc::strong_count(&chunk) > 1
+        && let Some(filler) = filler.upgrade()
+    {
+        filler.evicted(&chunk);
     }
 }
 
 impl Drop for Tail {
     fn drop(&mut self) {
-        let bytes: usize = self.chunks.get_mut().iter().map(|c| c.chunk.capacity()).sum();
-        self.budget.bytes.set(self.budget.bytes.get() - bytes);
+        self.budget.logs.update(|logs| logs - 1);
     }
 }
+
+/// The chunk for a small append after an incomplete block. A log needs it however small the cache is.
+const LOG_BYTES: usize = 2 * BLOCK;

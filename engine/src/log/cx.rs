@@ -51,6 +51,20 @@ pub struct EngineMemory {
     pub chunks: PoolUsage,
 }
 
+/// The memory of one core's chunks for appends. Each core reports it to the simulator once a second, with
+/// [`Rt::report`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CacheFact {
+    /// The bytes of the chunks that exist, according to their pool.
+    pub alive_bytes: usize,
+    /// The bytes that the cache counts against its limit, which must be the same.
+    pub counted_bytes: usize,
+    /// That limit. Chunks that are not written yet may exceed it.
+    pub limit_bytes: usize,
+    /// The bytes of dropped chunks of any kind that slices keep alive. The budgets of responses count those.
+    pub pinned_bytes: usize,
+}
+
 /// One core's engine.
 pub struct EngineCx {
     /// The core's clock, disk and tasks.
@@ -115,6 +129,7 @@ metrics! {
 pub(crate) struct Dirty {
     bytes: Cell<u64>,
     bytes_max: u64,
+    tails: Rc<TailBudget>,
     waiters: Waiters,
 }
 
@@ -134,15 +149,17 @@ impl EngineCx {
     /// Creates the engine for the core that `rt` runs on.
     #[must_use]
     pub fn new(rt: Rt, limits: EngineLimits) -> Rc<Self> {
+        let tails = TailBudget::new(limits.tail_bytes);
         Rc::new(Self {
             metrics: Rc::default(),
             tier_due: Due::default(),
             chunks: ChunkPool::new(rt.clone()),
-            tails: TailBudget::new(limits.tail_bytes),
+            tails: Rc::clone(&tails),
             cold: Cold::new(rt.clone(), limits.cold_bytes),
             dirty: Dirty {
                 bytes: Cell::new(0),
                 bytes_max: limits.dirty_bytes as u64,
+                tails,
                 waiters: Waiters::default(),
             },
             shelf: Shelf::new(limits.shelf),
@@ -205,6 +222,19 @@ impl EngineCx {
         }
     }
 
+    /// Frees the chunks that slices no longer refer to, which otherwise only further appends and reads do. Call
+    /// it about once a second.
+    pub fn release_unused(&self) {
+        let pinned_bytes = self.chunks.usage().pinned_bytes;
+        self.dirty.wake_if_room();
+        self.rt.report(|| CacheFact {
+            alive_bytes: self.chunks.appended_bytes(),
+            counted_bytes: self.tails.bytes(),
+            limit_bytes: self.tails.bytes_max(),
+            pinned_bytes,
+        });
+    }
+
     /// Waits until damage is found or suspected in a log of this core. Returns at once if that has
     /// happened since the last wait.
     pub async fn damage_found(&self) {
@@ -245,14 +275,20 @@ impl Dirty {
 
     pub(crate) fn remove(&self, bytes: u64) {
         self.bytes.set(self.bytes.get() - bytes);
+        self.wake_if_room();
+    }
+
+    pub(crate) fn wake_if_room(&self) {
         if self.has_room() {
             self.waiters.wake_all();
         }
     }
 
-    /// Whether the appended but unwritten bytes are below their limit.
+    /// Whether the appended but unwritten bytes are below their limit, which is lower while their chunks
+    /// overfill the cache.
     pub(crate) fn has_room(&self) -> bool {
-        self.bytes.get() < self.bytes_max
+        let bytes = self.bytes.get();
+        bytes < self.bytes_max && (bytes < DIRTY_WHEN_OVERFULL || !self.tails.is_overfull())
     }
 
     /// Waits until the appended but unwritten bytes are below their limit.
@@ -262,3 +298,6 @@ impl Dirty {
         }
     }
 }
+
+/// Enough to keep a device busy. It is not zero, because the chunks of a failed log are never written.
+const DIRTY_WHEN_OVERFULL: u64 = 2 << 20;

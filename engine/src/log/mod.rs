@@ -85,6 +85,8 @@ pub(crate) use names::FileKind;
 pub(crate) use names::{deleted_dir_name, stray_dir};
 pub(crate) use open::LogSpec;
 pub(crate) use reader::Bytes;
+#[cfg(test)]
+pub(crate) use reader::Missing;
 use recovery::Leftover;
 pub use recovery::Report as RecoveryReport;
 pub(crate) use recovery::UnconfirmedBatch;

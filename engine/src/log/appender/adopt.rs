@@ -17,7 +17,10 @@ impl Appender {
         if must_merge || len > ADOPTED_BYTES_MAX || state.failed.is_some() {
             return None;
         }
-        Some(RecordsBuf::new(&self.cx.chunks, state.positions.end(), state.last_block()?, len))
+        let buf = RecordsBuf::new(&self.cx.chunks, state.positions.end(), state.last_block()?, len);
+        drop(state);
+        self.cx.tails.count(buf.chunk());
+        Some(buf)
     }
 
     /// Makes the chunk of `records` the open one, unless the file's end has changed since they were
@@ -33,7 +36,7 @@ impl Appender {
         if !continues {
             return;
         }
-        self.tail.push(self.uid, chunk);
+        self.cache(chunk);
         state.last = None;
         if let Some(before) = state.open.replace(Rc::clone(chunk)) {
             self.close_chunk(&mut state, before, chunk.start());

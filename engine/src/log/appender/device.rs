@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::positions::Disorder;
 use super::{
-    Appender, Growing, Growth, NO_GROWTH_AHEAD, PARTIAL_WHILE_BUSY, State, WRITES_MAX,
+    Appender, Growing, Growth, Last, NO_GROWTH_AHEAD, PARTIAL_WHILE_BUSY, State, WRITES_MAX,
     WriteInFlight,
 };
 use crate::buf::{BLOCK, Chunk, Slice};
@@ -90,7 +90,7 @@ impl Appender {
         if is_full {
             state.ready.pop_front();
         } else if is_nearly_full(&chunk, new_bytes) {
-            state.last = state.open.take();
+            state.last = state.open.take().map(Last::Cached);
             chunk.seal();
         }
         let (front, buf) = self.blocks_of(&chunk, from..end);
@@ -166,6 +166,8 @@ impl Appender {
                 durable = flight.end;
             }
         }
+        self.release_evicted(state);
+        self.cx.dirty.wake_if_room();
         match durable > state.positions.synced() {
             true => state.note_synced_alone(durable),
             false => Ok(()),

@@ -26,6 +26,7 @@
 mod adopt;
 mod bypass;
 mod device;
+mod evict;
 pub(super) mod handover;
 mod positions;
 mod stall;
@@ -36,7 +37,7 @@ mod write_cache;
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ use self::device::THROUGH_MIN;
 pub(super) use self::device::Write;
 use self::stall::Stall;
 pub(super) use self::state::Growth;
-use self::state::{Growing, State, WriteInFlight};
+use self::state::{Growing, Last, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
 use super::journal::JournalSlot;
 use super::segment::Segment;
@@ -105,6 +106,7 @@ pub(crate) struct Appender {
     pub(super) work: Signal,
     stall: Stall,
     is_metadata: bool,
+    me: Weak<Self>,
 }
 
 /// The parameters for creating an appender.
@@ -136,13 +138,11 @@ impl Appender {
             let chunk = cx.chunks.take(BLOCK, spec.end - spec.last_block.len() as u64);
             chunk.extend(&spec.last_block);
             chunk.seal();
-            spec.tail.push(spec.segment.uid, &chunk);
-            spec.tail.mark_written(&chunk, chunk.end());
             chunk
         });
-        let state = RefCell::new(State::new(&spec, last));
+        let state = RefCell::new(State::new(&spec, last.clone()));
         spec.segment.begin_appends(cx);
-        Rc::new(Self {
+        let appender = Rc::new_cyclic(|me| Self {
             cx: Rc::clone(cx),
             log: spec.log,
             uid: spec.segment.uid,
@@ -156,7 +156,18 @@ impl Appender {
             slot: spec.slot,
             stall: Stall::default(),
             is_metadata: spec.is_metadata,
-        })
+            me: me.clone(),
+        });
+        if let Some(chunk) = last {
+            appender.cache(&chunk);
+            appender.tail.mark_written(&chunk, chunk.end());
+        }
+        appender
+    }
+
+    /// Adds the chunk that receives appends from now on to the cache.
+    fn cache(&self, chunk: &Rc<Chunk>) {
+        self.tail.push(self.uid, chunk, Weak::<Self>::clone(&self.me));
     }
 
     /// The segment's file, opened on demand because few of a core's thousands of logs are written
@@ -558,7 +569,7 @@ impl Appender {
             // If a large append would start in a small, nearly empty chunk, move to a chunk of the
             // right size.
             Some(open) if open.room() < need && open.end() - open.start() <= BLOCK as u64 => {
-                Some((open.start(), open))
+                Some((open.start(), Last::Cached(open)))
             }
             Some(open) if !open.is_sealed() => {
                 state.open = Some(Rc::clone(&open));
@@ -566,7 +577,7 @@ impl Appender {
             }
             // No chunk is open, or the cache has evicted the open one after all its bytes were written.
             evicted => {
-                let last = evicted.or_else(|| state.last.take());
+                let last = evicted.map(Last::Cached).or_else(|| state.last.take());
                 last.map(|last| (end - end % BLOCK as u64, last))
             }
         };
@@ -575,9 +586,16 @@ impl Appender {
         // Journaled bytes are written to the segment file late and together, so size the chunk for that
         // backlog.
         let backlog = if state.is_held_back() { end - state.positions.submitted() } else { 0 };
-        let stride = state.stride.max(backlog).max(state.bypass.chunk_bytes());
+        // Room for later appends is memory that an overfull cache does not have.
+        let (stride, size_min) = match self.cx.tails.is_overfull() {
+            true => (backlog, BLOCK),
+            false => {
+                let stride = state.stride.max(backlog).max(state.bypass.chunk_bytes());
+                (stride, self.chunk_bytes_min(&state))
+            }
+        };
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
-        let size = want.min(CHUNK_MAX).next_power_of_two().max(self.chunk_bytes_min(&state));
+        let size = want.min(CHUNK_MAX).next_power_of_two().max(size_min);
         let chunk = match self.is_metadata {
             // It holds credentials, and cannot be fetched through a broker's listeners.
             true => self.cx.chunks.take(size, start),
@@ -589,7 +607,7 @@ impl Appender {
                 false => chunk.extend(&before.bytes_from(start)[..head]),
             };
         }
-        self.tail.push(self.uid, &chunk);
+        self.cache(&chunk);
         state.open = Some(Rc::clone(&chunk));
         chunk
     }

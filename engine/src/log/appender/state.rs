@@ -41,11 +41,29 @@ pub(in crate::log) struct State {
     /// Sealed chunks that have not been submitted to the device yet. Only their whole blocks are written: the
     /// next chunk has the rest.
     pub(super) ready: VecDeque<Rc<Chunk>>,
-    /// The chunk before `open`. Its incomplete last block is copied to the start of the next chunk.
-    pub(super) last: Option<Rc<Chunk>>,
+    /// While no chunk is open, the file's incomplete last block. It is copied to the start of the next chunk.
+    pub(super) last: Option<Last>,
     /// Writes that were submitted to the device, in file order.
     pub(super) in_flight: SmallVec<[WriteInFlight; WRITES_MAX]>,
     pub(super) through: Through,
+}
+
+/// Where the last bytes of the file are.
+pub(super) enum Last {
+    /// In a chunk that the cache has too.
+    Cached(Rc<Chunk>),
+    /// The cache has evicted that chunk, and this is a copy of its incomplete last block.
+    Block(Box<[u8]>),
+}
+
+impl Last {
+    /// The bytes from `start`, at which the last block or the chunk begins.
+    pub(super) fn bytes_from(&self, start: u64) -> &[u8] {
+        match self {
+            Self::Cached(chunk) => chunk.bytes_from(start),
+            Self::Block(bytes) => bytes,
+        }
+    }
 }
 
 /// How the file's length follows its data.
@@ -132,7 +150,7 @@ impl State {
         Self {
             open: None,
             ready: VecDeque::new(),
-            last,
+            last: last.map(Last::Cached),
             in_flight: SmallVec::new(),
             positions: Positions::synced_at(spec.end, spec.end_offset, spec.allocated),
             through: Through { submitted: spec.end, wanted: 0 },
@@ -165,8 +183,21 @@ impl State {
         if inside == 0 {
             return Some(&[]);
         }
-        let chunk = self.open.as_ref().or(self.last.as_ref())?;
-        Some(&chunk.bytes_from(end - inside as u64)[..inside])
+        let start = end - inside as u64;
+        let bytes = match &self.open {
+            Some(open) => open.bytes_from(start),
+            None => self.last.as_ref()?.bytes_from(start),
+        };
+        Some(&bytes[..inside])
+    }
+
+    /// The chunk with the file's last bytes, if the appender still holds it for the next append.
+    #[inline]
+    pub(super) fn newest_chunk(&self) -> Option<&Rc<Chunk>> {
+        match (&self.open, &self.last) {
+            (Some(chunk), _) | (None, Some(Last::Cached(chunk))) => Some(chunk),
+            (None, _) => None,
+        }
     }
 
     pub(super) fn wanted_growth(&self) -> Option<Growth> {

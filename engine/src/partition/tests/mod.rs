@@ -30,6 +30,7 @@ mod kit;
 mod lost_commits;
 mod lost_logs;
 mod many;
+mod memory;
 mod model;
 mod moving;
 mod older_reads;

@@ -28,6 +28,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
     let mut failed_logs = 0;
     loop {
         core.rt.sleep(POLL_INTERVAL).await;
+        core.engine.release_unused();
         dir_failure::check(&core, &mut failed_logs).await;
         for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.remove_due().await;
