@@ -154,17 +154,29 @@ impl Log {
         loop {
             match lookup(self, &windows) {
                 Ok(found) => return Ok(found),
-                Err(Missing::Bad(error)) => return Err(error),
-                Err(Missing::Index(segment)) => self.load_indexes(&segment).await?,
-                Err(Missing::Windows(segment, positions)) => {
-                    let loads = positions.iter().map(|&at| self.load_window(&segment, at));
-                    for loaded in futures_util::future::join_all(loads).await {
-                        windows.push((Rc::clone(&segment), loaded?));
-                    }
-                }
+                Err(missing) => self.load_missing(missing, &mut windows).await?,
             }
             self.site.cx.rt.yield_now().await;
         }
+    }
+
+    /// Loads what a lookup has reported as missing.
+    pub(super) async fn load_missing(
+        self: &Rc<Self>,
+        missing: Missing,
+        windows: &mut Windows,
+    ) -> Result<(), LogError> {
+        match missing {
+            Missing::Bad(error) => return Err(error),
+            Missing::Index(segment) => self.load_indexes(&segment).await?,
+            Missing::Windows(segment, positions) => {
+                let loads = positions.iter().map(|&at| self.load_window(&segment, at));
+                for loaded in futures_util::future::join_all(loads).await {
+                    windows.push((Rc::clone(&segment), loaded?));
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn load_window(

@@ -28,6 +28,8 @@ async fn search_again<T>(search: impl AsyncFn() -> Result<T, LogError>) -> Resul
 
 /// A compaction pass replaces segments one after another, so it can overtake a search more than once.
 const SEARCHES_MAX: usize = 8;
+/// A scan lets other tasks run after this many batch headers.
+const HEADERS_PER_STEP: u32 = 1024;
 
 impl Log {
     /// The first record at or after `at_ms`, from the log's start on and below offset `below`.
@@ -69,14 +71,9 @@ impl Log {
         if segment.size() == 0 || self.newest_of(segment).await? < at_ms {
             return Ok(None);
         }
-        let from = segment
-            .with_indexes(|indexes| u64::from(indexes.offsets.floor(indexes.times.floor(at_ms))));
-        let (mut position, mut has_candidate) = (from.unwrap_or(0), false);
-        while position < segment.size() {
-            let found = self.retry_lookup(|log, windows| {
-                log.find_newer(segment, position, at_ms, offsets.clone(), windows)
-            });
-            let Some(place) = found.await? else { break };
+        let (mut position, mut has_candidate) =
+            (self.position_of_time(segment, at_ms).await?, false);
+        while let Some(place) = self.find_newer(segment, position, at_ms, &offsets).await? {
             let batch = self.whole_batch(&place).await?;
             if let Some(dated) = self.first_at(&place, &batch, at_ms, offsets.start)? {
                 return Ok(Some(dated));
@@ -110,13 +107,10 @@ impl Log {
 
     async fn search_header(self: &Rc<Self>, offset: i64) -> Result<Option<BatchHeader>, LogError> {
         for segment in self.segments.starting_at(offset) {
-            let found = self.retry_lookup(|log, windows| {
-                let relative = segment.relative(offset).unwrap_or(0);
-                let from = segment.with_indexes(|indexes| indexes.offsets.floor(relative));
-                let from = from.ok_or_else(|| Missing::Index(Rc::clone(&segment)))?;
-                log.find_newer(&segment, u64::from(from), i64::MIN, offset..i64::MAX, windows)
-            });
-            if let Some(place) = found.await? {
+            let from = self.position_of_offset(&segment, offset).await?;
+            if let Some(place) =
+                self.find_newer(&segment, from, i64::MIN, &(offset..i64::MAX)).await?
+            {
                 return Ok(Some(place.header));
             }
         }
@@ -145,15 +139,8 @@ impl Log {
             }
         }
         let Some((at_ms, segment)) = newest else { return Ok(None) };
-        let from = segment
-            .with_indexes(|indexes| u64::from(indexes.offsets.floor(indexes.times.floor(at_ms))));
-        let position = from.unwrap_or(0);
-        let place = self
-            .retry_lookup(|log, windows| {
-                log.find_newer(&segment, position, at_ms, log_start..below, windows)
-            })
-            .await?;
-        let Some(place) = place else {
+        let from = self.position_of_time(&segment, at_ms).await?;
+        let Some(place) = self.find_newer(&segment, from, at_ms, &(log_start..below)).await? else {
             return self.check_newest_is_there(&segment, &(log_start..below)).map(|()| None);
         };
         let batch = self.whole_batch(&place).await?;
@@ -182,7 +169,7 @@ impl Log {
         if segment.newest().offset < below {
             return Ok(newest);
         }
-        self.retry_lookup(|log, windows| log.find_newest(segment, below, windows)).await
+        self.find_newest(segment, below).await
     }
 
     /// The largest timestamp of a segment's records.
@@ -204,13 +191,11 @@ impl Log {
         if newest.timestamp_ms < 0 || segment.health.is_newest_confirmed(newest.timestamp_ms) {
             return is_complete();
         }
-        let newer = self.retry_lookup(|log, windows| {
-            let relative = segment.relative(newest.offset).unwrap_or(0);
-            let from = segment.with_indexes(|indexes| u64::from(indexes.offsets.floor(relative)));
-            let from = from.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
-            let after_ms = newest.timestamp_ms.saturating_add(1);
-            log.find_newer(segment, from, after_ms, 0..i64::MAX, windows)
-        });
+        let newer = async {
+            let from = self.position_of_offset(segment, newest.offset).await?;
+            self.find_newer(segment, from, newest.timestamp_ms.saturating_add(1), &(0..i64::MAX))
+                .await
+        };
         match newer.await {
             Ok(None) => segment.health.confirm_newest(newest.timestamp_ms),
             Ok(Some(_)) => segment.health.suspect(),
@@ -221,51 +206,107 @@ impl Log {
 
     /// The largest timestamp below offset `below`, from the index and the few batches after its
     /// last entry.
-    fn find_newest(
-        &self,
+    async fn find_newest(
+        self: &Rc<Self>,
         segment: &Rc<Segment>,
         below: i64,
-        windows: &Windows,
-    ) -> Result<i64, Missing> {
+    ) -> Result<i64, LogError> {
         let last = segment.relative(below - 1).unwrap_or(i32::MAX as u32);
-        let known = segment.with_indexes(|indexes| {
-            let newest = indexes.times.newest_at(last).unwrap_or(-1);
-            (newest, u64::from(indexes.offsets.floor(last)))
+        let known = self.retry_lookup(|_, _| {
+            let known = segment.with_indexes(|indexes| {
+                let newest = indexes.times.newest_at(last).unwrap_or(-1);
+                (newest, u64::from(indexes.offsets.floor(last)))
+            });
+            known.ok_or_else(|| Missing::Index(Rc::clone(segment)))
         });
-        let (mut newest, mut position) = known.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
-        while position < segment.size() {
-            segment.check_position(position).map_err(Missing::Bad)?;
-            let header = self.header_at(segment, position, windows)?;
-            if header.last_offset().0 >= below {
-                break;
+        let (mut newest, from) = known.await?;
+        let mut is_beyond = |header: &BatchHeader| {
+            let is_beyond = header.last_offset().0 >= below;
+            if !is_beyond {
+                newest = newest.max(header.max_timestamp);
             }
-            newest = newest.max(header.max_timestamp);
-            position += header.size() as u64;
-        }
+            is_beyond
+        };
+        self.scan_headers(segment, from, &mut is_beyond).await?;
         Ok(newest)
+    }
+
+    /// Where a search for `at_ms` begins. It loads the indexes, which a closed segment releases after a while.
+    async fn position_of_time(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        at_ms: i64,
+    ) -> Result<u64, LogError> {
+        let from = self.retry_lookup(|_, _| {
+            let from =
+                segment.with_indexes(|indexes| indexes.offsets.floor(indexes.times.floor(at_ms)));
+            from.ok_or_else(|| Missing::Index(Rc::clone(segment)))
+        });
+        from.await.map(u64::from)
+    }
+
+    /// Like [`Log::position_of_time`], for an offset.
+    async fn position_of_offset(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        offset: i64,
+    ) -> Result<u64, LogError> {
+        let from = self.retry_lookup(|_, _| {
+            let relative = segment.relative(offset).unwrap_or(0);
+            let from = segment.with_indexes(|indexes| indexes.offsets.floor(relative));
+            from.ok_or_else(|| Missing::Index(Rc::clone(segment)))
+        });
+        from.await.map(u64::from)
     }
 
     /// The first batch at or after position `from` that overlaps `offsets` and has a record at
     /// `at_ms` or later.
-    fn find_newer(
-        &self,
+    async fn find_newer(
+        self: &Rc<Self>,
         segment: &Rc<Segment>,
         from: u64,
         at_ms: i64,
-        offsets: Range<i64>,
-        windows: &Windows,
-    ) -> Result<Option<BatchPosition>, Missing> {
-        let mut position = from;
+        offsets: &Range<i64>,
+    ) -> Result<Option<BatchPosition>, LogError> {
+        let mut ends_search = |header: &BatchHeader| {
+            header.base_offset.0 >= offsets.end
+                || header.max_timestamp >= at_ms && header.last_offset().0 >= offsets.start
+        };
+        let found = self.scan_headers(segment, from, &mut ends_search).await?;
+        Ok(found.filter(|place| place.header.base_offset.0 < offsets.end))
+    }
+
+    /// The first batch at or after `position` whose header `ends_scan`. A run of equal timestamps can fill
+    /// the segment, so the scan visits each header once, and releases the windows that it has passed.
+    async fn scan_headers(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        mut position: u64,
+        ends_scan: &mut dyn FnMut(&BatchHeader) -> bool,
+    ) -> Result<Option<BatchPosition>, LogError> {
+        let (mut windows, mut visited) = (Windows::new(), 0_u32);
         while position < segment.size() {
-            segment.check_position(position).map_err(Missing::Bad)?;
-            let header = self.header_at(segment, position, windows)?;
-            if header.base_offset.0 >= offsets.end {
-                break;
+            segment.check_position(position)?;
+            match self.header_at(segment, position, &windows) {
+                Ok(header) if ends_scan(&header) => {
+                    return Ok(Some(BatchPosition {
+                        segment: Rc::clone(segment),
+                        position,
+                        header,
+                    }));
+                }
+                Ok(header) => {
+                    (position, visited) = (position + header.size() as u64, visited + 1);
+                    if !visited.is_multiple_of(HEADERS_PER_STEP) {
+                        continue;
+                    }
+                }
+                Err(missing) => {
+                    windows.retain(|(_, chunk)| chunk.end() > position);
+                    self.load_missing(missing, &mut windows).await?;
+                }
             }
-            if header.max_timestamp >= at_ms && header.last_offset().0 >= offsets.start {
-                return Ok(Some(BatchPosition { segment: Rc::clone(segment), position, header }));
-            }
-            position += header.size() as u64;
+            self.site.cx.rt.yield_now().await;
         }
         Ok(None)
     }

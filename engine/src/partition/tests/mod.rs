@@ -44,6 +44,7 @@ mod shared_journal;
 mod shortage;
 mod side_faults;
 mod tier;
+mod time_lookups;
 mod trim;
 mod txn_check;
 mod upkeep;
