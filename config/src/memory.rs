@@ -11,6 +11,8 @@ pub struct CoreMemory {
     pub cache: u64,
     /// For idle receive buffers that are kept for reuse.
     pub frames_kept: u64,
+    /// The same for the responses that the core's replica fetchers receive.
+    pub replica_frames_kept: u64,
 }
 
 /// The memory budgets that have keys of their own and belong to the whole node, in bytes.
@@ -44,7 +46,7 @@ impl CoreMemory {
         let total = config.cores_memory_bytes;
         // A core's part of a budget that has `bytes` with `TOTAL_BASE`, and grows with the total.
         let scaled = |bytes: u64, core_min: u64| {
-            (total.max(TOTAL_BASE) / (TOTAL_BASE / bytes) / cores).clamp(core_min, bytes / 2)
+            (total.max(TOTAL_SMALL) / (TOTAL_BASE / bytes) / cores).clamp(core_min, bytes / 2)
         };
         Self {
             io: power_of_two_within(match config.cores_io_memory_bytes {
@@ -53,6 +55,7 @@ impl CoreMemory {
             }),
             cache: (config.odradek_cache_bytes.unwrap_or(total / 2) / cores).max(SHARE_MIN),
             frames_kept: scaled(FRAMES_BASE, FRAMES_MIN),
+            replica_frames_kept: (total / REPLICA_DIVISOR / cores).min(REPLICA_FRAMES_MAX),
         }
     }
 }
@@ -78,16 +81,70 @@ impl Config {
         }
     }
 
+    /// The most bytes of records that a follower requests at a time, while the node has so many fetchers.
+    #[must_use]
+    pub fn replica_response_bytes(&self, fetchers: usize) -> u64 {
+        let share = self.cores_memory_bytes / REPLICA_DIVISOR / fetchers.max(1) as u64;
+        let most = self.replica_fetch_response_max_bytes;
+        match share < most && self.origin("replica.fetch.response.max.bytes").is_none() {
+            true => share.max(REPLICA_RESPONSE_MIN),
+            false => most,
+        }
+    }
+
+    /// The most partitions in all fetch sessions of the node.
+    #[must_use]
+    pub fn session_partitions_max(&self) -> u64 {
+        (self.cores_memory_bytes / 12).max(SESSIONS_MIN) / SESSION_PARTITION_BYTES
+    }
+
+    /// The most memory that a node with `cores` cores takes before it has partitions and connections. The
+    /// manual's page about memory has the same sum as a table.
+    #[must_use]
+    pub fn memory_bound(&self, cores: usize) -> u64 {
+        let (share, node, count) = (self.core_memory(cores), self.node_memory(), cores as u64);
+        let tier = self.tier().map_or(0, |_| self.tier_settings().memory_bytes);
+        let registered = if cores <= 32 { 8 << 20 } else { 4 << 20 };
+        let of_core = CORE_BYTES + registered + share.io + share.frames_kept;
+        let of_any_node = [
+            PROGRAM_BYTES,
+            self.cores_memory_bytes / 4,
+            node.requests,
+            node.pinned,
+            share.cache.saturating_add(of_core).saturating_mul(count),
+        ];
+        let of_broker = [
+            self.odradek_group_memory_bytes,
+            self.odradek_transaction_memory_bytes,
+            self.odradek_index_cache_bytes,
+            self.log_cleaner_dedupe_buffer_size,
+            self.session_partitions_max() * SESSION_PARTITION_BYTES,
+            self.cores_memory_bytes / REPLICA_DIVISOR,
+            share.replica_frames_kept.saturating_add(tier).saturating_mul(count),
+        ];
+        let of_broker = of_broker.into_iter().filter(|_| self.roles().broker);
+        of_any_node.into_iter().chain(of_broker).fold(0, u64::saturating_add)
+    }
+
     /// A copy whose defaults fit `cores` cores in a process that may use `limit` bytes. Keys that are
     /// set keep their values. Only a real node calls this, so nothing else depends on the machine.
     #[must_use]
     pub fn fitted_to(&self, limit: u64, cores: usize) -> Self {
         let default = CoreMemory::default_total(limit, cores);
         let total = self.origin(TOTAL_KEY).map_or(default, |_| self.cores_memory_bytes);
-        // The map comes on top of the total, which an operator may have set to most of the limit.
-        let map =
-            (total.min(limit.saturating_sub(total)) / 8).max(MAP_BASE.min(limit / 8)).max(MAP_MIN);
-        self.with_defaults(&[(TOTAL_KEY, default), ("log.cleaner.dedupe.buffer.size", map)])
+        // These budgets come on top of the total. On a small machine they share what it leaves.
+        let spare = limit.saturating_sub(default + RESERVED);
+        let within = |wanted: u64, divisor: u64| wanted.min(spare / divisor).max(EXTRA_MIN);
+        let groups = within(GROUPS_BASE.max(default / 4), 8);
+        // An operator may have set the total to most of the limit.
+        let map = within(MAP_BASE.max(total.min(limit.saturating_sub(total)) / 8), 8);
+        self.with_defaults(&[
+            (TOTAL_KEY, default),
+            ("log.cleaner.dedupe.buffer.size", map),
+            ("odradek.group.memory.bytes", groups),
+            ("odradek.transaction.memory.bytes", groups / 4),
+            ("odradek.index.cache.bytes", within(TOTAL_BASE.max(default) / 6, 16)),
+        ])
     }
 }
 
@@ -100,6 +157,8 @@ const TOTAL_KEY: &str = "cores.memory.bytes";
 /// What one core makes good use of. It is the default where the machine is unknown, and the most
 /// that the default gives each core: a node with few cores on a large machine is rarely alone there.
 const TOTAL_BASE: u64 = 384 << 20;
+/// The default in a container of 512 MiB. The idle buffers shrink with the total down to here.
+const TOTAL_SMALL: u64 = 256 << 20;
 /// The least that the default gives each core, if the machine has it. It caches 24 MiB of new records.
 const CORE_MIN: u64 = 64 << 20;
 /// The default is this fraction of the machine. A cache fills up under any lasting load, and a
@@ -117,9 +176,26 @@ const IO_MIN: u64 = 1 << 20;
 /// Idle receive buffers over all cores: enough for a few producers that pipeline requests of 1 MiB.
 const FRAMES_BASE: u64 = 16 << 20;
 const FRAMES_MIN: u64 = 1 << 20;
-/// Kafka's default of `log.cleaner.dedupe.buffer.size`, and the key's minimum.
+/// Kafka's default of `log.cleaner.dedupe.buffer.size`.
 const MAP_BASE: u64 = 128 << 20;
-const MAP_MIN: u64 = 1 << 20;
+/// The default of `odradek.group.memory.bytes` where the machine is unknown.
+const GROUPS_BASE: u64 = 256 << 20;
+/// The least default of a budget that comes on top of the total.
+const EXTRA_MIN: u64 = 4 << 20;
+/// What those budgets leave to the program, the partitions and the connections.
+const RESERVED: u64 = 128 << 20;
+
+/// The responses that followers are receiving take this fraction of the total, and so do their idle buffers.
+const REPLICA_DIVISOR: u64 = 16;
+/// One buffer for a response of Kafka's default size.
+const REPLICA_FRAMES_MAX: u64 = 16 << 20;
+const REPLICA_RESPONSE_MIN: u64 = 1 << 20;
+const SESSION_PARTITION_BYTES: u64 = 160;
+const SESSIONS_MIN: u64 = 8 << 20;
+/// The program's code, its other threads, and the metadata of a small cluster.
+const PROGRAM_BYTES: u64 = 32 << 20;
+/// A core's stack, queues and journal frames, and the chunks by which a slow drive can overfill its cache.
+const CORE_BYTES: u64 = 12 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -183,7 +259,41 @@ mod tests {
         assert_eq!(fitted(24 * GIB, 64), [4_096, 2_730, 8_192]);
         assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 49_152]);
         assert_eq!(fitted(24 * GIB, 1), kib(&Config::default(), 1));
-        assert_eq!(fitted(GIB / 4, 1)[2], 32_768, "the map shrinks in a small container");
+        assert_eq!(fitted(GIB / 2, 1)[2], 16_384, "the map shrinks in a small container");
+    }
+
+    #[test]
+    fn the_defaults_add_up_on_ordinary_machines() {
+        let bound = |limit, cores| Config::default().fitted_to(limit, cores).memory_bound(cores);
+        let machines = [(GIB / 4, 1), (GIB / 2, 2), (GIB, 4), (2 * GIB, 8), (4 * GIB, 16)];
+        for (limit, cores) in machines.into_iter().chain([(16 * GIB, 64), (512 * GIB, 256)]) {
+            for cores in 1..=cores {
+                assert!(bound(limit, cores) <= limit, "{cores} cores in {} MiB", limit >> 20);
+            }
+        }
+        let partitions = 2_000 * (32 << 10);
+        assert!(bound(GIB / 2, 1) + partitions <= GIB / 2);
+    }
+
+    #[test]
+    fn the_coordinators_and_the_indexes_follow_the_machine() {
+        let mib = |limit, cores| {
+            let it = Config::default().fitted_to(limit, cores);
+            let (groups, ids) =
+                (it.odradek_group_memory_bytes, it.odradek_transaction_memory_bytes);
+            [groups, ids, it.odradek_index_cache_bytes].map(|bytes| bytes >> 20)
+        };
+        assert_eq!(mib(GIB / 2, 1), [16, 4, 8]);
+        assert_eq!(mib(16 * GIB, 1), [256, 64, 64]);
+        assert_eq!(mib(16 * GIB, 64), [1_024, 256, 682]);
+    }
+
+    #[test]
+    fn many_fetchers_share_their_memory_unless_the_key_is_set() {
+        let mib = |config: &Config| [2, 12, 500].map(|it| config.replica_response_bytes(it) >> 20);
+        assert_eq!(mib(&Config::default()), [10, 2, 1]);
+        let set = Config::builder().set("replica.fetch.response.max.bytes=8388608");
+        assert_eq!(mib(&set.build().expect("valid")), [8; 3]);
     }
 
     #[test]

@@ -21,6 +21,7 @@ mod fetches;
 mod followers;
 mod full_disk;
 mod gathering;
+mod group_memory;
 mod groups;
 mod handover;
 mod hostile;

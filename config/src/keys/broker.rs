@@ -373,8 +373,8 @@ keys! {
             "Memory across all cores for the keys of logs under compaction, at 32 bytes per key. \
              It is allocated only during compaction. A log with more keys is compacted in \
              several passes. If not set, it grows to an eighth of `cores.memory.bytes` or of the \
-             memory that this leaves free, whichever is less. It is at most an eighth of the \
-             memory of the machine or container.";
+             memory that this leaves free, whichever is less. It is less than 128 MiB on a machine \
+             or in a container with under 1.5 GiB.";
         "log.cleaner.io.max.bytes.per.second" log_cleaner_io_max_bytes_per_second: Double = 1.7976931348623157e308,
             dynamic,
             "Maximum bytes per second that compaction reads and writes, across all cores. \
@@ -402,7 +402,8 @@ keys! {
         "replica.fetch.response.max.bytes" replica_fetch_response_max_bytes: IntBytes = 10_485_760,
             min(0), fixed,
             "Maximum bytes for all partitions together in a follower's fetch. At least one batch \
-             is always returned.";
+             is always returned. If not set, it is lowered so that the fetches of all cores from \
+             all leaders together take a sixteenth of `cores.memory.bytes`, but not below 1 MiB.";
         "replica.fetch.backoff.ms" replica_fetch_backoff_ms: IntMillis = 1_000, min(0), fixed,
             "How long a follower waits before it retries a fetch after a partition error, or \
              after it failed to reach the leader.";
@@ -458,7 +459,8 @@ keys! {
              (`disabled`).";
         "odradek.group.memory.bytes" odradek_group_memory_bytes: Bytes = 268_435_456, min(1_048_576), fixed,
             "Memory across all cores for groups, their members and their offsets. When it is \
-             used up, new ones are rejected.";
+             used up, new ones are rejected. If not set, it is less on a machine or in a container \
+             with under 2.5 GiB, and grows to a quarter of the default of `cores.memory.bytes`.";
         "offset.metadata.max.bytes" offset_metadata_max_bytes: Count = 4_096, min(0), fixed,
             "Maximum length of the metadata string of a committed offset, in UTF-16 units as in \
              Kafka.";
@@ -491,7 +493,8 @@ keys! {
         "odradek.transaction.memory.bytes" odradek_transaction_memory_bytes: Bytes = 67_108_864, min(1_048_576),
             fixed,
             "Memory across all cores for transactional ids and the partitions of their \
-             transactions. When it is used up, new ones are rejected.";
+             transactions. When it is used up, new ones are rejected. If not set, it is a quarter \
+             of the default of `odradek.group.memory.bytes`.";
         "transaction.max.timeout.ms" transaction_max_timeout_ms: IntMillis = 900_000, min(1), fixed,
             "Longest transaction timeout that a producer may request. An open transaction is \
              aborted after its timeout.";
@@ -589,11 +592,16 @@ keys! {
             "Maximum memory that each core keeps in idle disk I/O buffers for reuse, in addition \
              to `cores.memory.bytes`. Nothing is allocated at startup, and unused buffers are \
              returned to the system within seconds. -1 means a twelfth of `cores.memory.bytes` \
-             and at least 32 MiB across all cores, with 1 to 16 MiB per core. The value is \
+             and at least 21 MiB across all cores, with 1 to 16 MiB per core. The value is \
              rounded down to a power of two.";
         "odradek.cache.bytes" odradek_cache_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for caching the newest records of each partition. -1 means \
              half of `cores.memory.bytes`.";
+        "odradek.index.cache.bytes" odradek_index_cache_bytes: Bytes = 67_108_864, min(1_048_576), fixed,
+            "Memory across all cores for the indexes and checksums of closed segments that are \
+             being read, in addition to `cores.memory.bytes`. A segment of 1 GiB needs up to 5 MiB. \
+             If not set, it is less on a machine or in a container with under 1.5 GiB, and grows \
+             to a sixth of the default of `cores.memory.bytes`.";
         "queued.max.request.bytes" queued_max_request_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for Produce requests above 64 KiB, from their arrival until \
              their records are in the log. -1 means an eighth of `cores.memory.bytes`. Requests \

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use crate::batch::Scratch;
 use crate::batch::schema_ids::SchemaIds;
@@ -9,7 +10,7 @@ use crate::buf::{ChunkPool, PoolUsage};
 use crate::cache::{Cold, SegmentUid, TailBudget};
 use crate::log::open_files::OpenFiles;
 use crate::log::segment_lru::Shelf;
-use crate::log::{Alarm, ShelfLimits};
+use crate::log::{Alarm, SharedShelf, ShelfLimits};
 use crate::metrics;
 use crate::producer::ProducerLimits;
 use crate::rt::Rt;
@@ -189,6 +190,14 @@ impl EngineCx {
         assert!(self.tier.set(tier).is_ok(), "a core has one object store");
     }
 
+    /// Lets this core's closed segments use the memory that those of other cores leave free.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn share_shelf(&self, shared: &Arc<SharedShelf>) {
+        self.shelf.share(shared);
+    }
+
     /// Gives this core its schema registry, which topics with schema validation need.
     ///
     /// # Panics
@@ -222,11 +231,12 @@ impl EngineCx {
         }
     }
 
-    /// Frees the chunks that slices no longer refer to, which otherwise only further appends and reads do. Call
-    /// it about once a second.
+    /// Frees the chunks that slices no longer refer to, which otherwise only further appends and reads do, and
+    /// the indexes whose memory other cores need. Call it about once a second.
     pub fn release_unused(&self) {
         let pinned_bytes = self.chunks.usage().pinned_bytes;
         self.dirty.wake_if_room();
+        self.shelf.shrink();
         self.rt.report(|| CacheFact {
             alive_bytes: self.chunks.appended_bytes(),
             counted_bytes: self.tails.bytes(),

@@ -2,9 +2,15 @@
 //!
 //! Their open files, indexes and checksums can be reloaded, and a core with a hundred thousand
 //! segments must not hold them all. Active and pinned segments are not in the list.
+//!
+//! The memory belongs to the node. A core may exceed its share while the others leave theirs unused, and releases
+//! the excess within a second once they need it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Weak;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use cold::BTreeMap;
 
@@ -15,7 +21,7 @@ use super::segment::Segment;
 pub struct ShelfLimits {
     /// The maximum number of closed segments with an open file.
     pub segments: usize,
-    /// The maximum memory for the indexes and checksums of closed segments. A full 1 GiB segment needs 5 MiB.
+    /// The core's share of the memory for their indexes and checksums. A full 1 GiB segment needs 5 MiB.
     pub bytes: usize,
 }
 
@@ -27,6 +33,21 @@ impl Default for ShelfLimits {
     }
 }
 
+/// The memory of the shelves of all cores.
+#[derive(Debug)]
+pub struct SharedShelf {
+    limit: usize,
+    bytes: AtomicUsize,
+}
+
+impl SharedShelf {
+    /// With a limit in bytes.
+    #[must_use]
+    pub fn new(limit: usize) -> Self {
+        Self { limit, bytes: AtomicUsize::new(0) }
+    }
+}
+
 /// One core's closed segments that have something in memory.
 pub(crate) struct Shelf {
     limits: ShelfLimits,
@@ -34,6 +55,9 @@ pub(crate) struct Shelf {
     entries: RefCell<BTreeMap<u64, Entry>>,
     bytes: Cell<usize>,
     uses: Cell<u64>,
+    shared: OnceCell<Arc<SharedShelf>>,
+    /// This core's part of the bytes in `shared`.
+    published: Cell<usize>,
 }
 
 struct Entry {
@@ -43,7 +67,12 @@ struct Entry {
 
 impl Shelf {
     pub(crate) fn new(limits: ShelfLimits) -> Self {
-        Self { limits, entries: RefCell::default(), bytes: Cell::new(0), uses: Cell::new(0) }
+        let (entries, bytes, uses, shared, published) = Default::default();
+        Self { limits, entries, bytes, uses, shared, published }
+    }
+
+    pub(crate) fn share(&self, shared: &Arc<SharedShelf>) {
+        assert!(self.shared.set(Arc::clone(shared)).is_ok(), "a core belongs to one node");
     }
 
     /// The number of listed segments, and their memory in bytes.
@@ -74,12 +103,27 @@ impl Shelf {
         }
     }
 
-    fn shrink(&self) {
+    /// Whether this core exceeds its share, and the node its limit.
+    fn has_excess(&self) -> bool {
+        let bytes = self.bytes.get();
+        let is_node_full = self.shared.get().is_none_or(|shared| {
+            // Most reads change nothing, and must not write to memory that the cores share.
+            let before = self.published.replace(bytes);
+            if before != bytes {
+                shared.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            }
+            shared.bytes.load(Relaxed) > shared.limit
+        });
+        is_node_full && bytes > self.limits.bytes
+    }
+
+    /// Releases the least recently used segments above the limits.
+    pub(crate) fn shrink(&self) {
         loop {
             let oldest = {
                 let mut entries = self.entries.borrow_mut();
                 let over = entries.len() > self.limits.segments.max(1)
-                    || (entries.len() > 1 && self.bytes.get() > self.limits.bytes);
+                    || (self.has_excess() && entries.len() > 1);
                 if over { entries.pop_first() } else { None }
             };
             let Some((_, entry)) = oldest else { return };

@@ -154,7 +154,7 @@ engine::metrics! {
     pub GroupMetrics {
         rebalances: Counter "Rebalances started: members of a classic group must rejoin, or a consumer group gets a new assignment",
         memory_bytes: Gauge "Estimated memory used by groups",
-        memory_max_bytes: Gauge "Memory limit for groups, odradek.group.memory.bytes; each core rejects requests that exceed its share",
+        memory_max_bytes: Gauge "Memory limit for groups, odradek.group.memory.bytes",
     }
 }
 
@@ -210,7 +210,7 @@ engine::metrics! {
         partitions_loading: Gauge "Partitions of __transaction_state whose transactional ids are being loaded",
         partitions_unreadable: Gauge "Partitions of __transaction_state whose transactional ids failed to load; loading is retried",
         memory_bytes: Gauge "Estimated memory used by transactional ids",
-        memory_max_bytes: Gauge "Memory limit for transactional ids, odradek.transaction.memory.bytes; each core rejects requests that exceed its share",
+        memory_max_bytes: Gauge "Memory limit for transactional ids, odradek.transaction.memory.bytes",
     }
 }
 

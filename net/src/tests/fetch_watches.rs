@@ -89,8 +89,8 @@ fn an_idle_consumer_costs_no_messages_and_its_watches_end_with_its_connection() 
 }
 
 #[test]
-fn a_session_follows_its_client_to_another_core_if_that_has_a_free_slot() {
-    for (slots, messages_a_fetch) in [(8, 0.0), (4, 4.0)] {
+fn a_session_follows_its_client_to_another_core_even_if_all_slots_are_taken() {
+    for slots in [8, 4] {
         let setting = format!("max.incremental.fetch.session.cache.slots={slots}");
         let brokers = Brokers::start(&[4], PARTITIONS, &[&setting]);
         // Every core gets a connection with a session. Then two consumers swap their connections.
@@ -111,7 +111,7 @@ fn a_session_follows_its_client_to_another_core_if_that_has_a_free_slot() {
             assert_eq!(consumers[0].fetch().await, []);
             consumers
         });
-        assert_eq!(messages(&brokers) - second - (second - first), messages_a_fetch);
+        assert_eq!(messages(&brokers) - second - (second - first), 0.0);
         // The session is found from every core, also away from the one that opened it.
         brokers.run(async move |_, _| {
             let (one, others) = consumers.split_first_mut().expect("there are four");

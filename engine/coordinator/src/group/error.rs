@@ -39,7 +39,7 @@ pub enum GroupError {
         max: usize,
     },
     /// Groups have used up their memory limit.
-    #[error("groups use all of this core's share of odradek.group.memory.bytes")]
+    #[error("groups use all of odradek.group.memory.bytes; delete unused groups, or raise it")]
     OutOfMemory,
     /// No such group.
     #[error("no such group")]

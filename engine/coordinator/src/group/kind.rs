@@ -23,6 +23,9 @@ pub(super) trait Kind: Any + Debug {
 
     fn has_members(&self) -> bool;
 
+    /// The memory that is charged for the members.
+    fn members_bytes(&self) -> usize;
+
     /// Whether the group subscribes to the topic, so that its offsets must stay.
     fn reads(&self, topic: &str) -> bool;
 

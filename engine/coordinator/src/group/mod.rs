@@ -33,6 +33,7 @@ pub mod streams;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod users;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -133,7 +134,7 @@ struct Group {
     /// The time of this group's entry in [`Shard::wakes`].
     wake: Option<Duration>,
     /// The memory charged for this struct and the group id.
-    _charge: Charge,
+    charge: Charge,
 }
 
 /// The context of a call to one group.
@@ -261,7 +262,7 @@ impl Shard {
                 offsets: Offsets::new(&self.memory),
                 pending_tombstones: PendingTombstones::default(),
                 wake: None,
-                _charge: Charge::new(&self.memory, GROUP_BYTES + name.len()),
+                charge: Charge::new(&self.memory, GROUP_BYTES + name.len()),
             };
             self.groups.insert(name.into(), group);
         }

@@ -126,6 +126,10 @@ impl Offsets {
         Self { topics: BTreeMap::new(), charge: Charge::new(memory, 0) }
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.charge.bytes()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }

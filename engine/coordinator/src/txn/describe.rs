@@ -1,8 +1,11 @@
 //! DescribeTransactions and ListTransactions.
 
+use std::ops::Bound;
+
 use super::metadata::Metadata;
 use super::{Now, Partitions, Producer, Shard, TxnError, TxnState};
 use crate::group::Pattern;
+use crate::memory::Users;
 
 /// A transactional id and its newest transaction.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,6 +45,20 @@ pub struct Filter {
     pub open_for_ms: Option<i64>,
     /// Only transactional ids that match this expression as a whole.
     pub pattern: Option<Pattern>,
+}
+
+impl Users for Shard {
+    fn users_after(
+        &self,
+        after: Option<&str>,
+        count: usize,
+        each: &mut dyn FnMut(&str, usize),
+    ) -> Option<String> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let ids = self.ids.range::<str, _>((from, Bound::Unbounded)).take(count);
+        let last = ids.inspect(|(name, id)| each(name, id.charge.bytes())).last();
+        last.map(|(name, _)| name.to_string())
+    }
 }
 
 impl Shard {

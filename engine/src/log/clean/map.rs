@@ -32,14 +32,18 @@ type Slot = [u64; 3];
 impl OffsetMap {
     /// A map for offsets from `base` on that uses at most `bytes` of memory.
     pub(super) fn new(rt: &Rt, base: i64, bytes: u64) -> Self {
-        let slots_max = bytes / (TABLES * size_of::<Slot>()) as u64;
         let seeds = [[rt.random_u64(), rt.random_u64()], [rt.random_u64(), rt.random_u64()]];
         Self {
             tables: (0..TABLES).map(|_| Table::default()).collect(),
-            slots_max: usize::try_from(slots_max).unwrap_or(usize::MAX),
+            slots_max: slots_within(bytes),
             base,
             hasher: WideHash::with_seeds(seeds),
         }
+    }
+
+    /// Lets the map use `bytes` of memory from now on.
+    pub(super) fn raise_limit(&mut self, bytes: u64) {
+        self.slots_max = slots_within(bytes);
     }
 
     /// Records `offset` as the latest offset of `key`. If there is no room, returns false and
@@ -77,6 +81,11 @@ impl OffsetMap {
     fn table(a: u64) -> usize {
         (a % TABLES as u64) as usize
     }
+}
+
+/// The slots of each table if all together have `bytes`.
+fn slots_within(bytes: u64) -> usize {
+    usize::try_from(bytes / (TABLES * size_of::<Slot>()) as u64).unwrap_or(usize::MAX)
 }
 
 impl Table {

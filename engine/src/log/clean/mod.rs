@@ -21,6 +21,7 @@
 mod map;
 mod pass;
 mod replaced;
+mod shared;
 pub(super) mod sink;
 pub(super) mod source;
 mod state;
@@ -30,6 +31,7 @@ mod txns;
 
 use std::rc::Rc;
 
+pub use shared::{SharedCleaning, SharedRate};
 pub(crate) use state::Compaction;
 pub use throttle::{Cleaner, CleanerLimits, Throttle};
 use throttle::{SHARE_MAX, SHARE_MIN};
@@ -159,12 +161,13 @@ impl Log {
         dirty_log: DirtyLog,
         now_ms: i64,
     ) -> Result<Cleaned, LogError> {
+        let map_memory = cleaner.take_memory().await;
         let _rewrite = self.segments.rewrite_lock.lock().await;
         if self.needs_repair() {
             return Err(LogError::Retry);
         }
         let truncations = self.truncations.get();
-        match Pass::run(self, cleaner, dirty_log, now_ms).await {
+        match Pass::run(self, cleaner, map_memory, dirty_log, now_ms).await {
             // The log was truncated during the read, and new records were written there.
             Err(LogError::Corrupt { .. }) if truncations != self.truncations.get() => {
                 Err(LogError::Retry)

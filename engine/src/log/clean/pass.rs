@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::super::segment::Segment;
 use super::super::{Log, Work};
 use super::map::OffsetMap;
+use super::shared::MapMemory;
 use super::sink::Sink;
 use super::source::Source;
 use super::txns::{Marker, TxnTrack};
@@ -19,6 +20,7 @@ pub(super) struct Pass<'a> {
     log: &'a Rc<Log>,
     cleaner: &'a Cleaner,
     map: OffsetMap,
+    map_memory: MapMemory,
     /// The offset map contains the keys of all dirty records up to this offset.
     latest: i64,
     txns: TxnTrack,
@@ -34,6 +36,7 @@ impl<'a> Pass<'a> {
     pub(super) async fn run(
         log: &'a Rc<Log>,
         cleaner: &'a Cleaner,
+        map_memory: MapMemory,
         dirty_log: DirtyLog,
         now_ms: i64,
     ) -> Result<Cleaned, LogError> {
@@ -43,7 +46,8 @@ impl<'a> Pass<'a> {
         let mut pass = Self {
             log,
             cleaner,
-            map: OffsetMap::new(rt, first, cleaner.map_bytes()),
+            map: OffsetMap::new(rt, first, map_memory.bytes()),
+            map_memory,
             latest: first - 1,
             txns: TxnTrack::default(),
             truncations: log.truncations.get(),
@@ -122,8 +126,11 @@ impl<'a> Pass<'a> {
                 let offset = record.offset(&view).0;
                 let Some(key) = record.key.filter(|_| offset >= first) else { continue };
                 // Always accept the first batch, or compaction would never make progress.
-                if !self.map.put(key, offset, none_yet) {
-                    return Ok(false);
+                while !self.map.put(key, offset, none_yet) {
+                    if !self.map_memory.grow(self.cleaner.map_bytes()) {
+                        return Ok(false);
+                    }
+                    self.map.raise_limit(self.map_memory.bytes());
                 }
             }
         }

@@ -4,14 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::shared::{MapMemory, SharedCleaning, SharedRate};
 use crate::batch::compact::Sieve;
 use crate::log::{Drive, Work};
 use crate::rt::{Instant, Rt};
 
-/// The resource limits of one core's compaction.
+/// The resource limits of all cleaners that share them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerLimits {
-    /// Memory for the offset map of one compaction pass. A log with more keys than fit needs several passes.
+    /// Memory for the offset maps of compaction passes. A log with more keys than fit needs several passes.
     pub map_bytes: u64,
     /// Bytes read and written per second.
     pub bytes_per_second: f64,
@@ -20,6 +21,9 @@ pub struct CleanerLimits {
 /// The log cleaner of one core. It compacts one log at a time.
 pub struct Cleaner {
     map_bytes: Cell<u64>,
+    shared: Arc<SharedCleaning>,
+    /// The memory for the next pass, if it was reserved ahead.
+    reserved: Cell<Option<MapMemory>>,
     pub(super) throttle: Throttle,
     pub(super) sieve: RefCell<Sieve>,
 }
@@ -30,8 +34,7 @@ pub struct Throttle {
     bytes_per_second: Cell<f64>,
     /// The allowed share of the core's time.
     share: Cell<f64>,
-    /// The earliest instant at which more I/O may start without exceeding the rate limit.
-    paid_at: Cell<Instant>,
+    rate: Arc<SharedRate>,
     worked: Cell<Duration>,
     /// The drive that the work takes turns on, and as which kind.
     drive: RefCell<Option<(Arc<Drive>, Work)>>,
@@ -44,20 +47,54 @@ pub struct Throttle {
 }
 
 impl Cleaner {
-    /// Creates the cleaner for the core of `rt`.
+    /// Creates a cleaner that has its limits to itself.
     #[must_use]
     pub fn new(rt: &Rt, limits: CleanerLimits) -> Self {
+        Self::sharing(rt, limits, &Arc::new(SharedCleaning::new(1)))
+    }
+
+    /// Creates the cleaner for the core of `rt`, which shares its limits with those of the other cores.
+    #[must_use]
+    pub fn sharing(rt: &Rt, limits: CleanerLimits, shared: &Arc<SharedCleaning>) -> Self {
         Self {
             map_bytes: Cell::new(limits.map_bytes),
-            throttle: Throttle::new(rt, limits.bytes_per_second),
+            shared: Arc::clone(shared),
+            reserved: Cell::new(None),
+            throttle: Throttle::sharing(rt, limits.bytes_per_second, &shared.rate),
             sieve: RefCell::default(),
         }
     }
 
-    /// Changes the limits. A compaction pass in progress keeps its memory limit.
+    /// Changes the limits. A compaction pass in progress keeps the memory that it has.
     pub fn set_limits(&self, limits: CleanerLimits) {
         self.map_bytes.set(limits.map_bytes);
         self.throttle.set_rate(limits.bytes_per_second);
+    }
+
+    /// Reserves the memory for the next pass, unless other cleaners have it. Otherwise the pass waits for it.
+    #[must_use]
+    pub fn try_reserve(&self) -> bool {
+        let memory = self.reserved.take().or_else(|| self.shared.try_share(self.map_bytes()));
+        let is_reserved = memory.is_some();
+        self.reserved.set(memory);
+        is_reserved
+    }
+
+    /// Like [`Cleaner::try_reserve`], but waits for the memory.
+    pub async fn reserve(&self) {
+        self.reserved.set(Some(self.take_memory().await));
+    }
+
+    /// Releases the memory that was reserved for a pass that has not come.
+    pub fn release(&self) {
+        self.reserved.set(None);
+    }
+
+    pub(super) async fn take_memory(&self) -> MapMemory {
+        match self.reserved.take() {
+            Some(memory) => memory,
+            None => self.shared.share(&self.throttle.rt, self.map_bytes()).await,
+        }
     }
 
     pub(super) fn map_bytes(&self) -> u64 {
@@ -69,11 +106,17 @@ impl Throttle {
     /// Creates a throttle for the core of `rt`.
     #[must_use]
     pub fn new(rt: &Rt, bytes_per_second: f64) -> Self {
+        Self::sharing(rt, bytes_per_second, &Arc::default())
+    }
+
+    /// Like [`Throttle::new`], where `bytes_per_second` is for all throttles with this `rate` together.
+    #[must_use]
+    pub fn sharing(rt: &Rt, bytes_per_second: f64, rate: &Arc<SharedRate>) -> Self {
         Self {
             rt: rt.clone(),
             bytes_per_second: Cell::new(bytes_per_second),
             share: Cell::new(SHARE_MAX),
-            paid_at: Cell::new(rt.now()),
+            rate: Arc::clone(rate),
             worked: Cell::default(),
             drive: RefCell::default(),
             stretch: Cell::new(1),
@@ -124,14 +167,13 @@ impl Throttle {
         self.resumed_at.set(self.rt.now());
     }
 
-    /// Pauses for this core's own limits: its rate and its time share.
+    /// Pauses for the rate, and for this core's time share.
     async fn rest(&self, now: Instant, bytes: usize, began: Instant) {
         let price = match bytes {
             0 => Ok(Duration::ZERO),
             _ => Duration::try_from_secs_f64(bytes as f64 / self.bytes_per_second.get()),
         };
-        let paid_at = self.paid_at.get().max(now) + price.unwrap_or(PRICE_MAX).min(PRICE_MAX);
-        self.paid_at.set(paid_at);
+        let paid_at = self.rate.book(now, price.unwrap_or(PRICE_MAX).min(PRICE_MAX));
         let worked = self.worked.get() + now.since(began);
         self.worked.set(worked);
         if worked >= SLICE || paid_at > now + SLICE {

@@ -1,6 +1,7 @@
 //! Tests of the memory that logs keep.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::TopicConfig;
@@ -9,9 +10,9 @@ use futures_util::future::join;
 use super::followers::{bytes, fetch, follower};
 use super::kit::*;
 use super::restart::{on, world};
-use crate::cx::EngineLimits;
-use crate::ids::Offset;
-use crate::log::ShelfLimits;
+use crate::cx::{EngineCx, EngineLimits};
+use crate::ids::{Offset, PartitionId};
+use crate::log::{SharedShelf, ShelfLimits};
 use crate::partition::*;
 use crate::rt::sim;
 
@@ -109,4 +110,32 @@ fn a_search_ends_although_its_segments_are_deleted_meanwhile() {
             assert!(found.is_err_and(|error| error.is_interruption()), "seed {seed}");
         });
     }
+}
+
+#[test]
+fn indexes_use_the_memory_of_other_cores_until_those_need_it() {
+    sim::run(1, async |rt| {
+        let (node, shared) = (20_000, Arc::new(SharedShelf::new(20_000)));
+        let shelf = ShelfLimits { segments: 1_000, bytes: node / 2 };
+        let first = Kit::start_with(&rt, EngineLimits { shelf, ..limits() }).await;
+        let cx = EngineCx::new(rt.clone(), EngineLimits { shelf, ..limits() });
+        let second = Kit { cx, dir: Rc::clone(&first.dir) };
+        let used = |kit: &Kit| kit.cx.memory().shelf_bytes;
+        let mut partitions = Vec::new();
+        for (number, kit) in [(0, &first), (1, &second)] {
+            kit.cx.share_shelf(&shared);
+            let (segment_bytes, index_interval_bytes) = (6_000, 0);
+            let config = TopicConfig { segment_bytes, index_interval_bytes, ..Default::default() };
+            let spec = PartitionSpec { partition: PartitionId(number), ..kit.spec(config) };
+            let partition = Partition::open(&kit.cx, spec).await.expect("opens");
+            partition.become_leader(alone(0)).expect("a new epoch");
+            for tag in 0..1_500 {
+                produce(&partition, batch(tag, 1, 100)).await;
+            }
+            partitions.push(partition);
+            assert!((node * 3 / 4..=node).contains(&used(&first)), "{}", used(&first));
+        }
+        first.cx.release_unused();
+        assert!(used(&second) > node / 4 && used(&first) + used(&second) <= node);
+    });
 }

@@ -76,9 +76,8 @@ impl ApiCore {
         let broker = BrokerCore::new(&peers, &controller);
         let coordinator = CoordinatorCore::new(&broker);
         let share = ShareCore::new(&broker, &coordinator);
-        let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
-        let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
-        Rc::new(Self {
+        Rc::new_cyclic(|me| Self {
+            sessions: RefCell::new(super::fetch::session::new_cache(&base, me.clone())),
             meter: Meter::new(base.rt.now()),
             denials: Denials::default(),
             tier: TierCore::new(&broker),
@@ -93,7 +92,6 @@ impl ApiCore {
             broker,
             coordinator,
             share,
-            sessions,
             fetch_watches: Watches::default(),
         })
     }

@@ -29,6 +29,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
     loop {
         core.rt.sleep(POLL_INTERVAL).await;
         core.engine.release_unused();
+        core.notify_coordinators(|it| it.tick());
         dir_failure::check(&core, &mut failed_logs).await;
         for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.remove_due().await;
@@ -90,13 +91,19 @@ async fn refill_reserves(core: &BrokerCore) {
 
 /// Compacts the partitions of the core that need it, dirtiest first, forever.
 pub async fn compact(core: Rc<BrokerCore>) {
-    let cleaner = Cleaner::new(&core.rt, cleaner_limits(&core));
+    let cleaner = Cleaner::sharing(&core.rt, cleaner_limits(&core), &core.node.resources.cleaning);
     loop {
         core.rt.sleep(millis(core.config().log_cleaner_backoff_ms).max(LEAST)).await;
         // A log that cannot be cleaned now must not delay the others.
         let mut failed = BTreeSet::new();
         while let Some((key, partition, dirty_log)) = dirtiest(&core, &failed).await {
             cleaner.set_limits(cleaner_limits(&core));
+            if !cleaner.try_reserve() {
+                // The partition may move or change while the cleaners of other cores have the memory.
+                drop(partition);
+                cleaner.reserve().await;
+                continue;
+            }
             let began = core.rt.now();
             match partition.clean(&cleaner, dirty_log, core.rt.wall_ms()).await {
                 Ok(cleaned) => {
@@ -119,6 +126,7 @@ pub async fn compact(core: Rc<BrokerCore>) {
             }
             core.rt.yield_now().await;
         }
+        cleaner.release();
     }
 }
 
@@ -159,13 +167,12 @@ fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
     }
 }
 
-/// This core's share of the cleaner's memory and I/O limits.
+/// The limits on memory and I/O for the cleaners of all cores together.
 fn cleaner_limits(core: &Core) -> CleanerLimits {
     let config = core.config();
-    let cores = core.node.cores.max(1);
     CleanerLimits {
-        map_bytes: config.log_cleaner_dedupe_buffer_size / cores as u64,
-        bytes_per_second: config.log_cleaner_io_max_bytes_per_second / cores as f64,
+        map_bytes: config.log_cleaner_dedupe_buffer_size,
+        bytes_per_second: config.log_cleaner_io_max_bytes_per_second,
     }
 }
 

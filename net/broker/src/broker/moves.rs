@@ -31,7 +31,7 @@ pub fn queue(core: &Rc<BrokerCore>, key: PartitionKey, it: Move) {
 
 async fn run(core: Rc<BrokerCore>) {
     let guard = Running(Rc::clone(&core));
-    let throttle = Throttle::new(&core.rt, rate(&core));
+    let throttle = Throttle::sharing(&core.rt, rate(&core), &core.node.resources.moves);
     loop {
         let next = core.moves.queue.borrow_mut().pop_front();
         let Some((key, it)) = next else { break };
@@ -127,10 +127,9 @@ pub async fn resume(core: &Rc<BrokerCore>) {
     }
 }
 
-/// This core's share of the throttle for moves, in bytes per second.
+/// The throttle for the moves of all cores together, in bytes per second.
 fn rate(core: &Core) -> f64 {
-    let all = core.config().replica_alter_log_dirs_io_max_bytes_per_second;
-    all as f64 / core.node.cores.max(1) as f64
+    core.config().replica_alter_log_dirs_io_max_bytes_per_second as f64
 }
 
 /// A guard that marks the core's move task as running until the task ends or panics.

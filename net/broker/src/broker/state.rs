@@ -69,6 +69,8 @@ pub trait Coordinators {
     fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>);
     /// The topic's partitions are about to be deleted.
     fn topic_deleted(&self, topic: &Topic);
+    /// About a second has passed.
+    fn tick(&self);
 }
 
 /// How a partition that moves to another core takes its share partitions along. They are in a higher layer.
@@ -93,7 +95,7 @@ impl BrokerCore {
             availability: Availability::default(),
             repairs: Repairs::default(),
             isr: IsrTable::new(&peers.rt),
-            followed: Followed::default(),
+            followed: Followed::new(peers),
             uncompacted: RefCell::default(),
             moves: Moves::default(),
             offset_files: Mutex::new(()),

@@ -12,6 +12,7 @@
 //! and its log, and tracks the requests that wait for it. Groups are hosted here, transactions in
 //! [`txns`], and the state of share partitions in [`share_state`].
 
+mod budget;
 pub mod features;
 pub mod groups;
 pub mod host;
@@ -39,6 +40,7 @@ use replication::cores::PartitionKey;
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
+use self::budget::Budget;
 pub(crate) use self::host::Host;
 use self::host::HostSettings;
 use self::hosts::Hosts;
@@ -50,11 +52,13 @@ use self::topics::Topics;
 pub use self::txns::{Transactions, add_partitions_remotely};
 use crate::calls::broker::Published;
 pub use crate::calls::no_host::NoHost;
+use crate::core::budgets::BudgetId;
 use crate::core::deadlines::millis;
+use crate::core::node::Node;
 
 /// The groups of one core.
 pub struct Groups {
-    memory: Rc<Memory>,
+    budget: Budget,
     topics: Rc<Topics>,
     hosts: Hosts<Shard>,
     /// The total number of rebalances on hosts that have since stopped.
@@ -62,11 +66,10 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub fn new(config: &Config, cores: usize) -> Self {
-        let bytes = usize::try_from(config.odradek_group_memory_bytes).unwrap_or(usize::MAX);
-        let memory = Memory::new(bytes / cores, "odradek.group.memory.bytes");
+    pub fn new(node: &Node) -> Self {
+        let budget = Budget::new(node, BudgetId::Groups, "odradek.group.memory.bytes");
         let (topics, hosts) = (Rc::default(), Hosts::default());
-        Self { memory, topics, hosts, rebalances: Cell::new(0) }
+        Self { budget, topics, hosts, rebalances: Cell::new(0) }
     }
 
     /// Updates the metadata that groups see.
@@ -86,7 +89,7 @@ impl Groups {
 
     /// The memory used by groups.
     pub fn memory(&self) -> &Memory {
-        &self.memory
+        &self.budget.memory
     }
 
     /// Rebalances begun so far.
@@ -105,7 +108,7 @@ impl Groups {
             let config = core.config();
             let shard = Shard::new(
                 settings(&config, partition, planted(&core.rt)),
-                &self.memory,
+                &self.budget.memory,
                 Rc::clone(&self.topics) as Rc<_>,
             );
             let settings = host_settings(core, partition);

@@ -32,8 +32,8 @@ impl CoordinatorCore {
         let core = Rc::new(Self {
             base: Rc::<Core>::clone(broker),
             broker: Rc::clone(broker),
-            groups: Groups::new(&node.config, node.cores),
-            transactions: Transactions::new(&node.config, node.cores),
+            groups: Groups::new(node),
+            transactions: Transactions::new(node),
             share_states: ShareStates::default(),
             releases: Releases::default(),
         });
@@ -62,6 +62,15 @@ impl Coordinators for CoordinatorCore {
         self.groups.topic_deleted(&topic.name, topic.id.0);
         self.transactions.topic_deleted(&topic.name);
         self.share_states.topic_deleted(topic.id.0);
+    }
+
+    fn tick(&self) {
+        let Self { groups, transactions, .. } = self;
+        let usages = vec![
+            groups.budget.tick(&self.rt, &self.node, || groups.all()),
+            transactions.budget.tick(&self.rt, &self.node, || transactions.all()),
+        ];
+        self.node.resources.budgets.report(self.id(), usages);
     }
 }
 

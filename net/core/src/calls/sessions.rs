@@ -103,11 +103,10 @@ pub struct MovedSession {
 #[derive(Debug)]
 pub enum SessionCall {
     Close(i32),
-    /// Hands the session over to the calling core, if it is at `epoch` and has at most `room` partitions.
+    /// Hands the session over to the calling core, if it is at `epoch`.
     Take {
         id: i32,
         epoch: i32,
-        room: usize,
     },
     Resume(Resuming),
     /// Records what the response at `epoch` reports, in the order of the resumed partitions.

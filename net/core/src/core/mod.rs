@@ -12,6 +12,7 @@ pub mod deadlines;
 pub mod descriptors;
 pub mod events;
 pub mod expiry;
+pub mod fetch_slots;
 pub mod history;
 pub mod kerberos;
 pub mod log_limit;
@@ -92,8 +93,8 @@ struct Stopping {
 impl Core {
     /// A core that serves nothing yet.
     pub fn new(rt: Rt, node: Arc<Node>, port: Rc<MeshPort<Msg<Self>>>) -> Rc<Self> {
-        let share = node.config.core_memory(node.cores);
-        let engine = EngineCx::new(rt.clone(), engine_limits(&rt, share.cache, node.cores));
+        let engine = EngineCx::new(rt.clone(), engine_limits(&rt, &node.config, node.cores));
+        engine.share_shelf(&node.resources.shelf);
         engine.set_producer_limits(producer_limits(&node.config));
         Rc::new(Self {
             engine,
@@ -216,7 +217,8 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
 }
 
 /// Divides a core's cache and its share of the open files.
-fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
+fn engine_limits(rt: &Rt, config: &Config, cores: usize) -> EngineLimits {
+    let cache = config.core_memory(cores).cache;
     // Consumers of old records need a few read buffers each, so they get a larger share of a small cache.
     let cold = (cache / 8).max(COLD_BYTES_MIN.min(cache / 4));
     let files = descriptors::Descriptors::divide(rt.open_files_max(), cores);
@@ -226,7 +228,10 @@ fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
         // Bytes in the journal stay in memory until they are written to their segments, so scale this limit
         // with the cache for recent records.
         dirty_bytes: size((cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
-        shelf: ShelfLimits { segments: files.closed, ..ShelfLimits::default() },
+        shelf: ShelfLimits {
+            segments: files.closed,
+            bytes: size(config.odradek_index_cache_bytes) / cores,
+        },
         open_files: files.active,
     }
 }

@@ -1,6 +1,6 @@
 //! Facts that all cores of a node share from the start, and the metadata published to them later.
 
-use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use config::Config;
@@ -8,6 +8,7 @@ use config::listener::ListenerSecurity;
 use config::logins::Logins;
 use engine::ids::BrokerId;
 use engine::log::dir::DirContents;
+use engine::log::{SharedCleaning, SharedRate, SharedShelf};
 use engine::rt::Instant;
 use replication::features::SUPPORTED;
 use replication::image::{Endpoint, LevelRange};
@@ -19,11 +20,13 @@ use crate::core::budgets::Budgets;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::events::Events;
+use crate::core::fetch_slots::FetchSlots;
 use crate::core::history::History;
 use crate::core::kerberos::Kerberos;
 use crate::core::own_tickets::OwnTickets;
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
+use crate::core::size;
 use crate::core::telemetry::Telemetry;
 use crate::core::token_keys::TokenKeys;
 use logging::Loggers;
@@ -74,11 +77,29 @@ pub struct Node {
 pub struct Resources {
     pub busyness: Busyness,
     pub budgets: Budgets,
+    /// The rate and the memory of compaction.
+    pub cleaning: Arc<SharedCleaning>,
+    /// The rate of moves between log directories.
+    pub moves: Arc<SharedRate>,
+    /// The memory for the indexes of closed segments.
+    pub shelf: Arc<SharedShelf>,
+    pub fetch_slots: Arc<FetchSlots>,
+    /// The replica fetchers that are connected to a leader.
+    pub fetchers: AtomicUsize,
 }
 
 impl Resources {
     pub fn new(config: &Config, cores: usize) -> Self {
-        Self { busyness: Busyness::new(cores), budgets: Budgets::new(config, cores) }
+        let slots = config.max_incremental_fetch_session_cache_slots as usize;
+        Self {
+            busyness: Busyness::new(cores),
+            budgets: Budgets::new(config, cores),
+            cleaning: Arc::new(SharedCleaning::new(cores)),
+            moves: Arc::default(),
+            shelf: Arc::new(SharedShelf::new(size(config.odradek_index_cache_bytes))),
+            fetch_slots: Arc::new(FetchSlots::new(slots, size(config.session_partitions_max()))),
+            fetchers: AtomicUsize::new(0),
+        }
     }
 }
 

@@ -313,18 +313,23 @@ fn journal(core: &Core) -> JournalMetrics {
     metrics
 }
 
+/// A core's part of a gauge for the whole node, which is summed over the cores.
+fn of_node(core: &Core, bytes: usize) -> i64 {
+    if core.id().index() == 0 { level(bytes) } else { 0 }
+}
+
 fn groups(core: &ApiCore) -> GroupMetrics {
     let (memory, metrics) = (core.coordinator.groups.memory(), GroupMetrics::default());
     metrics.rebalances.add(core.coordinator.groups.rebalances());
     metrics.memory_bytes.set(level(memory.used()));
-    metrics.memory_max_bytes.set(level(memory.max()));
+    metrics.memory_max_bytes.set(of_node(core, memory.max()));
     metrics
 }
 
 fn transactions(core: &ApiCore) -> TransactionMetrics {
     let (memory, metrics) = (core.coordinator.transactions.memory(), TransactionMetrics::default());
     metrics.memory_bytes.set(level(memory.used()));
-    metrics.memory_max_bytes.set(level(memory.max()));
+    metrics.memory_max_bytes.set(of_node(core, memory.max()));
     for host in core.coordinator.transactions.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => metrics.partitions_loading.inc(),

@@ -30,7 +30,7 @@ pub(super) struct Member {
     pub(super) owes_sync: bool,
     /// When the session expires. `None` while a request of the member is parked.
     pub(super) silent_at: Option<Duration>,
-    charge: Charge,
+    pub(super) charge: Charge,
 }
 
 /// A parked JoinGroup request.

@@ -192,6 +192,10 @@ impl Classic {
         self.members.is_empty()
     }
 
+    pub(super) fn members_bytes(&self) -> usize {
+        self.members.values().map(|member| member.charge.bytes()).sum()
+    }
+
     pub(super) fn is_stable(&self) -> bool {
         matches!(self.state, State::Stable { .. })
     }

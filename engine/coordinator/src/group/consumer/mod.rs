@@ -133,6 +133,10 @@ impl Consumer {
         self.members.is_empty()
     }
 
+    pub(super) fn members_bytes(&self) -> usize {
+        self.members.values().map(|member| member.charge.bytes()).sum()
+    }
+
     /// Kafka's name of the state.
     pub(super) fn state_name(&self) -> &'static str {
         if self.members.is_empty() {

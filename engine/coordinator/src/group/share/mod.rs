@@ -202,6 +202,10 @@ impl Kind for Share {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 
+    fn members_bytes(&self) -> usize {
+        self.members.values().map(|member| member.charge.bytes()).sum()
+    }
+
     fn has_members(&self) -> bool {
         !self.members.is_empty()
     }

@@ -31,7 +31,7 @@ pub(super) struct Member {
     pub(super) silent_at: Option<Duration>,
     /// Deadline for revoking tasks, while a revocation is pending.
     pub(super) revoke_by: Option<Duration>,
-    charge: Charge,
+    pub(super) charge: Charge,
 }
 
 /// A member's current assignment and its progress towards the target assignment.

@@ -230,6 +230,10 @@ impl Kind for Streams {
         }
     }
 
+    fn members_bytes(&self) -> usize {
+        self.members.values().map(|member| member.charge.bytes()).sum()
+    }
+
     fn has_members(&self) -> bool {
         !self.members.is_empty()
     }

@@ -2,22 +2,32 @@
 //! requests and responses list only the partitions that changed.
 //!
 //! A session lives on one core. A connection may move to another, and a client continues its session
-//! after a reconnect, which may land on any core. The session then follows, if that core has a free
-//! slot. Its id modulo the number of cores identifies the core that opened it, where the search for it
+//! after a reconnect, which may land on any core. The session then follows.
+//! Its id modulo the number of cores identifies the core that opened it, where the search for it
 //! begins. The state is in `Sessions`, without I/O; this file lets other cores reach it.
 
 pub mod cache;
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use engine::ids::CoreId;
 use futures_util::TryFutureExt;
 use futures_util::future::join_all;
 
+use self::cache::Sessions;
 use crate::api::{ApiCore, Cx};
 use crate::calls::sessions::{SessionCall, SessionError, SessionOutcome, SessionResponse};
-use crate::core::Floor;
-use crate::core::Serve;
+use crate::core::{Core, Floor, Serve};
+
+/// The empty session cache of the core `base`, whose top layer is `me`.
+pub(crate) fn new_cache(base: &Core, me: Weak<ApiCore>) -> Sessions {
+    let close_elsewhere = Box::new(move |(holder, id)| {
+        let Some(core) = me.upgrade() else { return };
+        let closing = core.call(holder, SessionCall::Close(id));
+        core.rt.spawn("close fetch session", closing).detach();
+    });
+    Sessions::new(base.id(), base.cores(), &base.node.resources.fetch_slots, close_elsewhere)
+}
 
 /// Sends `call` to `holder`, the core that holds its session.
 pub(super) async fn send_request(
@@ -47,8 +57,7 @@ pub(super) async fn holder(cx: &Cx, id: i32, epoch: i32) -> Result<CoreId, Sessi
 
 async fn bring(cx: &Cx, id: i32, epoch: i32) -> Result<CoreId, SessionError> {
     let core = &cx.core;
-    let room = core.sessions.borrow().room();
-    match search(core, id, || SessionCall::Take { id, epoch, room }).await? {
+    match search(core, id, || SessionCall::Take { id, epoch }).await? {
         (_, SessionResponse::Taken(Some(session))) => {
             core.sessions.borrow_mut().adopt(core.rt.now(), *session);
             Ok(core.id())
@@ -96,9 +105,7 @@ fn serve_call(core: &ApiCore, call: SessionCall) -> SessionOutcome {
         SessionCall::Close(id) => {
             sessions.close(id).then_some(SessionResponse::Closed).ok_or(SessionError::NotFound)
         }
-        SessionCall::Take { id, epoch, room } => {
-            sessions.take(id, epoch, room).map(SessionResponse::Taken)
-        }
+        SessionCall::Take { id, epoch } => sessions.take(id, epoch).map(SessionResponse::Taken),
         SessionCall::Resume(resuming) => {
             sessions.resume(core.rt.now(), resuming).map(SessionResponse::Resumed)
         }

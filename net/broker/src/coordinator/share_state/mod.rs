@@ -55,7 +55,7 @@ impl ShareStates {
                 updates_per_snapshot: config.updates_per_snapshot,
                 append_bytes_max: super::write::bytes_max(partition),
             };
-            let shard = Shard::new(settings, &core.groups.memory);
+            let shard = Shard::new(settings, &core.groups.budget.memory);
             let codec = u8::try_from(config.state_topic_compression_codec).ok();
             let settings = HostSettings {
                 compression: Compression::new(

@@ -30,26 +30,28 @@ use wire::plant::Plant;
 use self::cluster_view::ClusterView;
 pub use self::remote::add_partitions as add_partitions_remotely;
 use self::turns::Turns;
+use super::budget::Budget;
 use super::host::{Host, HostSettings, Hosted};
 use super::hosts::Hosts;
 use super::topic::TRANSACTION_STATE;
 use super::{cut_off_check, write};
 use crate::calls::no_host::NoHost;
 use crate::coordinator::CoordinatorCore;
+use crate::core::budgets::BudgetId;
 use crate::core::deadlines::millis;
+use crate::core::node::Node;
 
 /// The transactional ids of one core.
 pub struct Transactions {
-    memory: Rc<Memory>,
+    pub(super) budget: Budget,
     hosts: Hosts<Shard>,
     pub turns: Turns,
 }
 
 impl Transactions {
-    pub fn new(config: &Config, cores: usize) -> Self {
-        let bytes = usize::try_from(config.odradek_transaction_memory_bytes).unwrap_or(usize::MAX);
-        let memory = Memory::new(bytes / cores, "odradek.transaction.memory.bytes");
-        Self { memory, hosts: Hosts::default(), turns: Turns::default() }
+    pub fn new(node: &Node) -> Self {
+        let budget = Budget::new(node, BudgetId::Transactions, "odradek.transaction.memory.bytes");
+        Self { budget, hosts: Hosts::default(), turns: Turns::default() }
     }
 
     /// The host of a partition of `__transaction_state`, if it is ready to serve requests.
@@ -64,7 +66,7 @@ impl Transactions {
 
     /// The memory used by transactional ids.
     pub fn memory(&self) -> &Memory {
-        &self.memory
+        &self.budget.memory
     }
 
     /// Starts or ends a host according to a partition's new or unchanged role.
@@ -77,7 +79,7 @@ impl Transactions {
             let shard = Shard::new(
                 partition.leader_epoch().0,
                 settings(&config, partition, planted(&core.rt)),
-                &self.memory,
+                &self.budget.memory,
                 Rc::new(ClusterView::of(core)),
             );
             let settings = HostSettings {

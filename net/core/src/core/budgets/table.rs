@@ -101,6 +101,12 @@ budgets! {
         "the buffers that connections receive into", MORE_MEMORY;
     Connections "connections" = ByConnection,
         "the requests that each connection may always make", MORE_MEMORY;
+    Groups "groups" = Key(|config| config.odradek_group_memory_bytes),
+        "groups, with their members, offsets and share partitions",
+        "delete unused groups, or raise odradek.group.memory.bytes";
+    Transactions "transactions" = Key(|config| config.odradek_transaction_memory_bytes),
+        "transactional ids and the partitions of their transactions",
+        "let producers reuse their transactional ids, lower transactional.id.expiration.ms, or raise odradek.transaction.memory.bytes";
 }
 
 const PARTS: u64 = 256;

@@ -1,14 +1,12 @@
-//! The fetch session cache of one core.
+//! The fetch sessions that one core holds.
 //!
-//! Every core has its share of `max.incremental.fetch.session.cache.slots`. If all are taken, a new
-//! session evicts one that has been idle for [`EVICTION`], or else a smaller one that is at least
-//! that old. A follower's session may also evict a younger consumer session, but never the reverse.
-//! The total number of partitions in a core's sessions is limited as well. A client without a
-//! session lists every partition in each request.
+//! Their slots belong to the node: [`FetchSlots`] decides which session may open, and which one gives way. A
+//! client without a session lists every partition in each request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use cold::{BTreeMap, BTreeSet};
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use engine::rt::Instant;
 
@@ -17,34 +15,22 @@ use crate::calls::sessions::{
     Cached, MovedSession, Opening, PartitionStatus, RequestedPartition, Resumed, Resuming,
     SessionError, TopicRef,
 };
+use crate::core::fetch_slots::{Evicted, FetchSlots, Slot};
 
 /// The fetch sessions of one core.
-#[derive(Debug)]
 pub struct Sessions {
     core: CoreId,
     cores: usize,
-    slots: usize,
+    slots: Arc<FetchSlots>,
+    /// Has another core close a session that a new one here has evicted.
+    close_elsewhere: Box<dyn Fn(Evicted)>,
     by_id: BTreeMap<i32, Session>,
-    /// Least recently used first.
-    by_use: BTreeSet<(Instant, i32)>,
-    /// Sessions that a consumer's new session may evict, least valuable first.
-    for_consumers: BTreeSet<Value>,
-    /// Sessions that a follower's new session may evict.
-    for_replicas: BTreeSet<Value>,
-    /// The total number of partitions in all sessions.
-    partitions: usize,
 }
 
-/// A session's rank against eviction: followers above consumers, then by number of partitions. The
-/// last field is the session id.
-type Value = (bool, usize, i32);
-
-#[derive(Debug)]
 struct Session {
-    of_replica: bool,
+    /// What the node's slots were last told.
+    slot: Slot,
     by_id: bool,
-    created: Instant,
-    used: Instant,
     /// The session epoch that the next request must have.
     epoch: i32,
     /// Partitions in the order in which they are served. A partition that returned records goes to
@@ -52,25 +38,17 @@ struct Session {
     order: BTreeMap<u64, Cached>,
     places: BTreeMap<(TopicRef, i32), u64>,
     next_place: u64,
-    /// The number of partitions when the session was last used; part of its key in the eviction
-    /// sets.
-    weight: usize,
 }
 
 impl Sessions {
-    /// An empty cache with this core's share of the node's slots.
-    pub fn new(core: CoreId, cores: usize, slots_of_node: usize) -> Self {
-        let more = usize::from(core.index() < slots_of_node % cores);
-        Self {
-            core,
-            cores,
-            slots: slots_of_node / cores + more,
-            by_id: BTreeMap::new(),
-            by_use: BTreeSet::new(),
-            for_consumers: BTreeSet::new(),
-            for_replicas: BTreeSet::new(),
-            partitions: 0,
-        }
+    /// An empty cache for one of `cores` cores.
+    pub fn new(
+        core: CoreId,
+        cores: usize,
+        slots: &Arc<FetchSlots>,
+        close_elsewhere: Box<dyn Fn(Evicted)>,
+    ) -> Self {
+        Self { core, cores, slots: Arc::clone(slots), close_elsewhere, by_id: BTreeMap::new() }
     }
 
     /// The number of sessions.
@@ -91,24 +69,23 @@ impl Sessions {
         mut random: impl FnMut() -> u64,
     ) -> Option<i32> {
         let Opening { of_replica, by_id, parts } = opening;
-        if parts.is_empty() || self.partitions + parts.len() > PARTITIONS_MAX {
+        if parts.is_empty() {
             return None;
         }
-        if self.by_id.len() >= self.slots && !self.evict(now, (of_replica, parts.len(), 0)) {
-            return None;
-        }
-        let id = loop {
-            let id = self.id(random());
-            if id > 0 && !self.by_id.contains_key(&id) {
-                break id;
+        let (holder, partitions, mut evicted) = (self.core, parts.len(), Vec::new());
+        let slot = Slot { holder, of_replica, partitions, created: now, used: now };
+        let id = self.slots.open(slot, &mut || self.id(random()), &mut evicted);
+        for (holder, id) in evicted {
+            match holder == self.core {
+                true => drop(self.by_id.remove(&id)),
+                false => (self.close_elsewhere)((holder, id)),
             }
-        };
-        let mut session = Session::new(of_replica, by_id, now);
+        }
+        let (id, mut session) = (id?, Session::new(slot, by_id));
         for (requested, status) in parts {
             session.put(requested, Some(status));
         }
         self.by_id.insert(id, session);
-        self.note(id, now);
         Some(id)
     }
 
@@ -127,10 +104,6 @@ impl Sessions {
         if session.by_id != by_id {
             return Err(SessionError::TopicIds);
         }
-        if self.partitions + changed.len() > PARTITIONS_MAX {
-            self.close(id);
-            return Err(SessionError::NotFound);
-        }
         for requested in changed {
             session.put(requested, None);
         }
@@ -141,10 +114,16 @@ impl Sessions {
             self.close(id);
             return Ok(Resumed::Ended);
         }
+        let Slot { partitions, used, .. } = session.slot;
+        if partitions != session.order.len() || now.since(used) >= UPDATE_INTERVAL {
+            session.slot = Slot { partitions: session.order.len(), used: now, ..session.slot };
+            if !self.slots.update(id, session.slot) {
+                self.by_id.remove(&id);
+                return Err(SessionError::NotFound);
+            }
+        }
         session.epoch = next_epoch(session.epoch);
-        let parts = session.order.values().map(|cached| cached.requested.clone()).collect();
-        self.note(id, now);
-        Ok(Resumed::Goes(parts))
+        Ok(Resumed::Goes(session.order.values().map(|cached| cached.requested.clone()).collect()))
     }
 
     /// Records the results of the request at `epoch`, given in the partition order that `resume`
@@ -171,7 +150,7 @@ impl Sessions {
 
     /// Closes a session. Returns whether it existed.
     pub fn close(&mut self, id: i32) -> bool {
-        self.remove(id).is_some()
+        self.by_id.remove(&id).inspect(|_| self.slots.close(id)).is_some()
     }
 
     /// Whether this core holds the session.
@@ -179,52 +158,31 @@ impl Sessions {
         self.by_id.contains_key(&id)
     }
 
-    /// How many partitions a session from another core may have; 0 without a free slot. Such a session
-    /// evicts none, because it can stay where it is.
-    pub(crate) fn room(&self) -> usize {
-        match self.by_id.len() < self.slots {
-            true => PARTITIONS_MAX.saturating_sub(self.partitions),
-            false => 0,
-        }
-    }
-
-    /// Removes a session for another core, unless it has more than `room` partitions, or is not at `epoch`:
-    /// a late request on an old connection must not take it from the new one.
-    pub fn take(
-        &mut self,
-        id: i32,
-        epoch: i32,
-        room: usize,
-    ) -> Result<Option<Box<MovedSession>>, SessionError> {
-        if self.by_id.get(&id).is_some_and(|it| it.epoch != epoch || it.order.len() > room) {
+    /// Removes a session for another core, unless it is not at `epoch`: a late request on an old connection must
+    /// not take it from the new one. The session keeps its slot.
+    pub fn take(&mut self, id: i32, epoch: i32) -> Result<Option<Box<MovedSession>>, SessionError> {
+        if self.by_id.get(&id).is_some_and(|it| it.epoch != epoch) {
             return Ok(None);
         }
-        let Session { of_replica, by_id, created, epoch, order, .. } =
-            self.remove(id).ok_or(SessionError::NotFound)?;
+        let Session { slot: Slot { of_replica, created, .. }, by_id, epoch, order, .. } =
+            self.by_id.remove(&id).ok_or(SessionError::NotFound)?;
         let parts = order.into_values().collect();
         Ok(Some(Box::new(MovedSession { id, of_replica, by_id, created, epoch, parts })))
     }
 
-    /// Adds a session from another core. If the room for it was taken meanwhile, it is evicted.
+    /// Adds a session from another core, unless it was evicted meanwhile.
     pub fn adopt(&mut self, now: Instant, moved: MovedSession) {
         let MovedSession { id, of_replica, by_id, created, epoch, parts } = moved;
-        if parts.len() > self.room() || self.has(id) {
+        let slot =
+            Slot { holder: self.core, of_replica, partitions: parts.len(), created, used: now };
+        if !self.slots.update(id, slot) {
             return;
         }
-        let mut session = Session { epoch, ..Session::new(of_replica, by_id, created) };
+        let mut session = Session { epoch, ..Session::new(slot, by_id) };
         for cached in parts {
             session.append((cached.requested.topic.clone(), cached.requested.partition), cached);
         }
         self.by_id.insert(id, session);
-        self.note(id, now);
-    }
-
-    fn remove(&mut self, id: i32) -> Option<Session> {
-        let session = self.by_id.remove(&id)?;
-        self.by_use.remove(&(session.used, id));
-        self.unvalue(session.value(id));
-        self.partitions -= session.weight;
-        Some(session)
     }
 
     fn id(&self, random: u64) -> i32 {
@@ -233,70 +191,12 @@ impl Sessions {
         let id = random % turns * cores + self.core.index() as u64;
         i32::try_from(id).expect("below i32::MAX by construction")
     }
-
-    /// Tries to evict a session to make room for `newcomer`. Returns whether it did.
-    fn evict(&mut self, now: Instant, newcomer: Value) -> bool {
-        let Some(&(used, oldest)) = self.by_use.first() else { return false };
-        if now.since(used) > EVICTION {
-            self.close(oldest);
-            return true;
-        }
-        let candidates = if newcomer.0 { &self.for_replicas } else { &self.for_consumers };
-        match candidates.first() {
-            Some(&least) if least <= newcomer => {
-                self.close(least.2);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Marks the session as used now, and updates its size in the eviction sets.
-    fn note(&mut self, id: i32, now: Instant) {
-        let session = self.by_id.get_mut(&id).expect("the caller checked that the session exists");
-        self.by_use.remove(&(session.used, id));
-        let before = session.value(id);
-        self.partitions -= session.weight;
-        session.used = now;
-        session.weight = session.order.len();
-        self.partitions += session.weight;
-        let after = session.value(id);
-        let settled = now.since(session.created) > EVICTION;
-        self.by_use.insert((now, id));
-        if before != after {
-            self.unvalue(before);
-        }
-        if settled {
-            self.for_consumers.insert(after);
-        }
-        if settled || !after.0 {
-            self.for_replicas.insert(after);
-        }
-    }
-
-    fn unvalue(&mut self, value: Value) {
-        self.for_consumers.remove(&value);
-        self.for_replicas.remove(&value);
-    }
 }
 
 impl Session {
-    fn new(of_replica: bool, by_id: bool, created: Instant) -> Self {
-        Self {
-            of_replica,
-            by_id,
-            created,
-            used: created,
-            epoch: 1,
-            order: BTreeMap::new(),
-            places: BTreeMap::new(),
-            next_place: 0,
-            weight: 0,
-        }
-    }
-
-    fn value(&self, id: i32) -> Value {
-        (self.of_replica, self.weight, id)
+    fn new(slot: Slot, by_id: bool) -> Self {
+        let (order, places) = (BTreeMap::new(), BTreeMap::new());
+        Self { slot, by_id, epoch: 1, order, places, next_place: 0 }
     }
 
     /// Adds a partition, or changes its parameters.
@@ -356,11 +256,8 @@ fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-/// As in Kafka, a session that has been idle this long can be evicted by any new one, and a session
-/// this old by a larger one.
-const EVICTION: Duration = Duration::from_secs(120);
-/// Limit on the partitions in all sessions of a core: about 32 MiB.
-const PARTITIONS_MAX: usize = 200_000;
+/// How often the node's slots learn that a session is still in use.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::buf::FramePool;
 use engine::ids::LeaderEpoch;
 use engine::rt::Instant;
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -19,6 +18,7 @@ use wire::msg::fetch::FetchRequest;
 
 use super::close::close_in_background;
 use super::logs::{Log, LogView, await_sync};
+use super::memory::Fetching;
 use super::request::fetch_request;
 use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
@@ -88,7 +88,7 @@ impl FetcherTask {
     async fn connect_and_fetch(&self, core: &Rc<BrokerCore>) -> Result<(), FetchError> {
         let mut connection =
             LeaderConnection { channel: self.connect(core).await?, syncs: FuturesUnordered::new() };
-        let connected_at = core.rt.now();
+        let (_fetching, connected_at) = (Fetching::begin(&core.node), core.rt.now());
         self.handle(connected_at, Event::Connected);
         self.was_served.set(false);
         loop {
@@ -145,7 +145,7 @@ impl FetcherTask {
             client_id: format!("broker-{}-fetcher-{}", core.node.id.0, core.id().0).into(),
             response_bytes_max: usize::try_from(config.socket_request_max_bytes)
                 .unwrap_or(usize::MAX),
-            pool: FramePool::new(FRAMES_KEPT),
+            pool: core.followed.frames.clone(),
             way: Arc::clone(&core.node.to_brokers),
         };
         Ok(Channel::open(&core.rt, &endpoint, &options, CONNECT_TIMEOUT).await?)
@@ -217,5 +217,3 @@ impl FetcherTask {
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new connection may get only rejections. A new leader learns of its role much sooner.
 const UNSERVED_MAX: Duration = Duration::from_secs(5);
-/// Bytes of buffers kept for reuse by later responses.
-const FRAMES_KEPT: usize = 16 << 20;

@@ -22,12 +22,14 @@ mod fetcher;
 pub mod full_disk;
 mod join;
 mod logs;
+mod memory;
 mod request;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cold::BTreeMap;
+use engine::buf::FramePool;
 use engine::ids::BrokerId;
 use engine::partition::{FollowerSpec, Partition};
 use engine::rt::Instant;
@@ -60,10 +62,11 @@ enum FetchError {
 }
 
 /// One core's replica fetchers, by leader and by whether this broker is in the ISR.
-#[derive(Default)]
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
     joins: Joins,
+    /// The buffers for the responses of all these fetchers.
+    frames: FramePool,
 }
 
 /// Fetches from one leader.
@@ -81,6 +84,12 @@ struct FetcherTask {
 }
 
 impl Followed {
+    pub(crate) fn new(core: &Core) -> Self {
+        let kept = core.node.config.core_memory(core.cores()).replica_frames_kept;
+        let frames = FramePool::new(crate::core::size(kept));
+        Self { fetchers: RefCell::default(), joins: Joins::default(), frames }
+    }
+
     /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
     pub(crate) fn follow(
         &self,

@@ -5,6 +5,7 @@ use replication::fetcher::{Positions, SessionRequest};
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
 
 use super::FetchError;
+use super::memory::response_bytes_max;
 use crate::core::Core;
 use crate::peer::Channel;
 
@@ -20,7 +21,7 @@ pub(super) fn fetch_request(
     Ok(FetchRequest {
         max_wait_ms,
         min_bytes: size(config.replica_fetch_min_bytes),
-        max_bytes: size(config.replica_fetch_response_max_bytes),
+        max_bytes: size(response_bytes_max(&core.node)),
         session_id: session.id,
         session_epoch: session.epoch,
         topics: topics(&session.changed, with_synced_offsets).into(),

@@ -1,4 +1,5 @@
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use engine::ids::{LeaderEpoch, Offset};
 
@@ -44,17 +45,28 @@ fn sessions(slots_of_node: usize) -> (Sessions, impl FnMut() -> u64) {
         next += 1;
         next
     };
-    (Sessions::new(CoreId(1), 3, slots_of_node), random)
+    let slots = Arc::new(FetchSlots::new(slots_of_node, PARTITIONS_MAX));
+    (Sessions::new(CoreId(1), 3, &slots, Box::new(|_| panic!("no other core has any"))), random)
 }
+
+/// The cache of core 2 of the same node, and the sessions that it has other cores close.
+fn beside(other: &Sessions) -> (Sessions, Rc<RefCell<Vec<Evicted>>>) {
+    let closed = Rc::<RefCell<Vec<_>>>::default();
+    let noted = Rc::clone(&closed);
+    let close_elsewhere = Box::new(move |evicted| noted.borrow_mut().push(evicted));
+    (Sessions::new(CoreId(2), 3, &other.slots, close_elsewhere), closed)
+}
+
+const PARTITIONS_MAX: usize = 1_000;
 
 #[test]
 fn an_id_names_its_core() {
-    let (mut sessions, mut random) = sessions(30);
+    let (mut sessions, mut random) = sessions(10);
     for _ in 0..10 {
         let id = sessions.open(at(0), of(1), &mut random).expect("room");
         assert_eq!(id % 3, 1);
     }
-    assert_eq!(sessions.open(at(0), of(1), &mut random), None, "a third of the slots");
+    assert_eq!(sessions.open(at(0), of(1), &mut random), None, "one core has taken all slots");
     assert_eq!(sessions.len(), 10);
     let largest = sessions.id(u64::MAX);
     assert!(largest > 0);
@@ -62,7 +74,7 @@ fn an_id_names_its_core() {
 
 #[test]
 fn only_changed_partitions_are_sent_again() {
-    let (mut sessions, random) = sessions(3);
+    let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(3), random).expect("room");
     let goes = sessions.resume(at(1), request(id, 1));
     assert_eq!(
@@ -89,7 +101,7 @@ fn only_changed_partitions_are_sent_again() {
 #[test]
 fn partitions_with_records_go_last_and_move_only_if_they_must() {
     for mask in 0..8_i32 {
-        let (mut sessions, random) = sessions(3);
+        let (mut sessions, random) = sessions(1);
         let id = sessions.open(at(0), of(3), random).expect("room");
         sessions.resume(at(1), request(id, 1)).expect("goes on");
         let has_records = |partition: i32| mask & (1 << partition) != 0;
@@ -105,7 +117,7 @@ fn partitions_with_records_go_last_and_move_only_if_they_must() {
 
 #[test]
 fn after_an_error_a_partition_is_sent_again() {
-    let (mut sessions, random) = sessions(3);
+    let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(1), random).expect("room");
     let failed = PartitionStatus { failed: true, urgent: true, ..status_of(-1) };
     for (epoch, (said, news)) in
@@ -118,7 +130,7 @@ fn after_an_error_a_partition_is_sent_again() {
 
 #[test]
 fn requests_change_what_is_read() {
-    let (mut sessions, random) = sessions(3);
+    let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(2), random).expect("room");
     let mut moved = requested("t", 1);
     moved.want.from = Offset(9);
@@ -132,12 +144,12 @@ fn requests_change_what_is_read() {
     let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
     assert_eq!(resumed, Ok(Resumed::Ended));
     assert_eq!(sessions.resume(at(3), request(id, 3)), Err(SessionError::NotFound));
-    assert_eq!(sessions.partitions, 0);
+    assert_eq!(sessions.slots.usage(), (0, 0));
 }
 
 #[test]
 fn requests_that_do_not_match_their_session_are_rejected() {
-    let (mut sessions, random) = sessions(3);
+    let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(1), random).expect("room");
     assert_eq!(sessions.resume(at(1), request(id + 3, 1)), Err(SessionError::NotFound));
     assert_eq!(sessions.resume(at(1), request(id, 2)), Err(SessionError::Epoch { current: 1 }));
@@ -152,7 +164,7 @@ fn requests_that_do_not_match_their_session_are_rejected() {
 
 #[test]
 fn idle_sessions_give_way_to_any_other() {
-    let (mut sessions, mut random) = sessions(6);
+    let (mut sessions, mut random) = sessions(2);
     let idle = sessions.open(at(0), of(9), &mut random).expect("room");
     let busy = sessions.open(at(0), of(9), &mut random).expect("room");
     sessions.resume(at(100), request(busy, 1)).expect("goes on");
@@ -164,7 +176,7 @@ fn idle_sessions_give_way_to_any_other() {
 
 #[test]
 fn small_old_sessions_give_way_to_larger_ones() {
-    let (mut sessions, mut random) = sessions(3);
+    let (mut sessions, mut random) = sessions(1);
     let small = sessions.open(at(0), of(2), &mut random).expect("room");
     for (epoch, second) in (1..).zip([100, 200]) {
         sessions.resume(at(second), request(small, epoch)).expect("goes on");
@@ -176,7 +188,7 @@ fn small_old_sessions_give_way_to_larger_ones() {
 
 #[test]
 fn replicas_push_consumers_out() {
-    let (mut sessions, mut random) = sessions(3);
+    let (mut sessions, mut random) = sessions(1);
     sessions.open(at(0), of(9), &mut random).expect("room");
     let replica = Opening { of_replica: true, ..of(1) };
     assert!(sessions.open(at(1), replica, &mut random).is_some(), "though it is young and large");
@@ -185,31 +197,54 @@ fn replicas_push_consumers_out() {
 
 #[test]
 fn partitions_are_bounded() {
-    let (mut sessions, mut random) = sessions(6);
+    let (mut sessions, mut random) = sessions(2);
     let most = i32::try_from(PARTITIONS_MAX).expect("fits");
     let id = sessions.open(at(0), of(most), &mut random).expect("room");
     assert_eq!(sessions.open(at(0), of(1), &mut random), None);
     let changed = vec![requested("u", 0)].into();
     let resumed = sessions.resume(at(1), Resuming { changed, ..request(id, 1) });
     assert_eq!(resumed, Err(SessionError::NotFound), "it goes on without a session");
-    assert_eq!(sessions.partitions, 0);
+    assert_eq!(sessions.slots.usage(), (0, 0));
 }
 
 #[test]
-fn a_session_moves_with_its_state_and_only_into_a_free_slot() {
-    let (mut from, mut random) = sessions(3);
-    let (mut to, _) = sessions(3);
+fn a_session_moves_with_its_state_and_its_slot() {
+    let (mut from, mut random) = sessions(1);
+    let (mut to, _) = beside(&from);
     let id = from.open(at(0), of(2), &mut random).expect("room");
     assert!(from.resume(at(1), request(id, 1)).is_ok());
     let with_records = PartitionStatus { records: true, ..status_of(7) };
     assert_eq!(from.settle(id, 1, &[with_records, status_of(0)]), Ok(vec![true, false].into()));
-    assert_eq!(from.take(id, 1, to.room()), Ok(None), "a late request");
-    assert_eq!(from.take(id, 2, 1), Ok(None), "too large");
-    let moved = from.take(id, 2, to.room()).expect("it is there").expect("it moves");
+    assert_eq!(from.take(id, 1), Ok(None), "a late request");
+    let moved = from.take(id, 2).expect("it is there").expect("it moves");
     to.adopt(at(2), *moved);
-    assert_eq!((from.len(), from.room(), to.len(), to.room()), (0, PARTITIONS_MAX, 1, 0));
-    assert_eq!(from.take(id, 2, 10), Err(SessionError::NotFound));
+    assert_eq!((from.len(), to.len(), to.slots.usage()), (0, 1, (1, 2)));
+    assert_eq!(from.take(id, 2), Err(SessionError::NotFound));
     let order = vec![requested("t", 1), requested("t", 0)].into();
     assert_eq!(to.resume(at(3), request(id, 2)), Ok(Resumed::Goes(order)));
     assert_eq!(to.settle(id, 2, &[status_of(0), status_of(7)]), Ok(vec![false, false].into()));
+}
+
+#[test]
+fn a_session_evicts_one_of_another_core() {
+    let (mut first, mut random) = sessions(1);
+    let (mut second, closed) = beside(&first);
+    let idle = first.open(at(0), of(1), &mut random).expect("room");
+    assert_eq!(second.open(at(1), of(1), &mut random), None, "the slots belong to the node");
+    assert!(second.open(at(121), of(1), &mut random).is_some());
+    assert_eq!(*closed.borrow(), [(CoreId(1), idle)]);
+    assert_eq!(first.resume(at(121), request(idle, 1)), Err(SessionError::NotFound));
+    assert_eq!((first.len(), second.slots.usage()), (0, (1, 1)));
+}
+
+#[test]
+fn consumers_do_not_keep_the_room_for_partitions_from_a_follower() {
+    let (mut sessions, mut random) = sessions(10);
+    for _ in 0..4 {
+        sessions.open(at(0), of(250), &mut random).expect("room");
+    }
+    assert_eq!(sessions.open(at(1), of(400), &mut random), None);
+    let replica = Opening { of_replica: true, ..of(400) };
+    assert!(sessions.open(at(1), replica, &mut random).is_some());
+    assert_eq!((sessions.len(), sessions.slots.usage()), (3, (3, 900)));
 }
