@@ -44,6 +44,7 @@ mod logins;
 mod lost_disk;
 mod maintain;
 mod measured_clusters;
+mod memory;
 mod migration;
 mod mirror_maker;
 mod misconfigured;

@@ -6,20 +6,23 @@ use config::Config;
 use config::limits::memory;
 
 /// Fits the default memory budget to this process's limit and its cores. Logs which budget applies,
-/// and why.
+/// and why, and warns if all budgets together exceed the limit.
 pub(crate) fn fit_memory(config: &Config, cores: usize, root: &Path) -> Config {
     let limit = memory(root);
     let fitted = limit.as_ref().map_or(config.clone(), |it| config.fitted_to(it.bytes, cores));
     let (bytes, limit_bytes) = (fitted.cores_memory_bytes, limit.as_ref().map(|it| it.bytes));
     let limited_by = limit.as_ref().map(|limit| limit.set_by.display().to_string());
     match config.origin("cores.memory.bytes") {
-        Some(_) if limit_bytes.is_some_and(|limit| bytes >= limit) => logging::warn!(
-            bytes,
-            limit_bytes,
-            limited_by,
-            "the memory budget is the configured cores.memory.bytes, which is more than this process \
-             may use: the kernel may end it; lower the key or raise the limit"
-        ),
+        Some(_) if limit_bytes.is_some_and(|limit| bytes >= limit) => {
+            logging::warn!(
+                bytes,
+                limit_bytes,
+                limited_by,
+                "the memory budget is the configured cores.memory.bytes, which is more than this \
+                 process may use: the kernel may end it; lower the key or raise the limit"
+            );
+            return fitted;
+        }
         Some(_) => logging::info!(
             bytes,
             limit_bytes,
@@ -41,6 +44,19 @@ pub(crate) fn fit_memory(config: &Config, cores: usize, root: &Path) -> Config {
              limit; set the key to change it"
         ),
     }
+    let bound = fitted.memory_bound(cores);
+    if let Some(limit) = limit.filter(|limit| bound > limit.bytes) {
+        logging::warn!(
+            bytes = bound,
+            limit_bytes,
+            limited_by,
+            "with all its budgets full, this node takes {} MiB and more for partitions and \
+             connections, but may use only {} MiB: the kernel may end it under load; raise the \
+             limit, or lower cores.memory.bytes, cores.count or the other memory keys that are set",
+            bound >> 20,
+            limit.bytes >> 20
+        );
+    }
     fitted
 }
 
@@ -49,6 +65,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::testing::Lines;
 
     /// A machine of 16 GiB with these files.
     fn machine(files: &[(&str, &str)]) -> tempfile::TempDir {
@@ -94,6 +111,27 @@ mod tests {
         assert_eq!(budget_mib(&[one, limit, of_pod], &[]), (40, set_by(of_pod.0)));
         let high = ("sys/fs/cgroup/pods/broker/memory.high", "209715200\n");
         assert_eq!(budget_mib(&[two, outer, own, high], &[]), (100, set_by(high.0)));
+    }
+
+    #[test]
+    fn budgets_that_together_exceed_the_limit_get_a_warning() {
+        let lines = Lines::of("the kernel may end it");
+        let container = ("sys/fs/cgroup/memory.max", "536870912\n");
+        let root = machine(&[("proc/self/cgroup", "0::/\n"), container]);
+        for (cores, sets, warnings) in [
+            (1, &[][..], 0),
+            (16, &[], 1),
+            (1, &["cores.memory.bytes=469762048"], 1),
+            (1, &["cores.memory.bytes=1073741824"], 1),
+            (1, &["odradek.cache.bytes=402653184"], 1),
+            (1, &["odradek.group.memory.bytes=268435456"], 1),
+        ] {
+            let builder = sets.iter().fold(Config::builder(), |builder, set| builder.set(set));
+            let config = builder.build().expect("valid");
+            let fit = || fit_memory(&config, cores, root.path());
+            tracing::subscriber::with_default(lines.clone(), fit);
+            assert_eq!(lines.take().len(), warnings, "{cores} cores, {sets:?}");
+        }
     }
 
     #[test]
