@@ -22,6 +22,7 @@ mod followers;
 mod full_budgets;
 mod full_disk;
 mod gathering;
+mod group_memory;
 mod groups;
 mod handover;
 mod hostile;
