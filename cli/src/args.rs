@@ -86,6 +86,9 @@ pub(crate) struct SimArgs {
     /// Let the operator make no mistakes.
     #[arg(long, requires = "operator")]
     pub(crate) no_slips: bool,
+    /// Give three brokers little memory and more clients than fit, and let followers, controllers and disks stall.
+    #[arg(long, conflicts_with_all = ["nodes", "groups", "tiered", "operations", "operator"])]
+    pub(crate) pressure: bool,
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
@@ -104,7 +107,7 @@ pub(crate) struct SweepArgs {
         long,
         value_name = "KIND",
         value_parser = sweep_kind,
-        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations", "operator"]
+        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations", "operator", "pressure"]
     )]
     pub(crate) sweep: Option<sim::SweepKind>,
     /// Try only these cases: HISTORY, HISTORY/REPLICAS or a case's name, with `*` for any text; may be repeated.

@@ -22,6 +22,7 @@ pub use coordinator::open_txns;
 pub use logging as loggers;
 use net_api::api;
 use net_broker::{broker, coordinator};
+pub use net_core::core::budgets;
 use net_core::{calls, conn, core, error_codes, mesh, peer};
 use net_metadata::{boot_error, controller, dirs, quorum};
 pub use net_schema_registry::schema_registry;

@@ -117,6 +117,9 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         let careful = if operator == Operator::Careful { "--no-slips " } else { "" };
         return format!("odradek sim --operator {careful}--seed {seed} --trace");
     }
+    if options.is_under_pressure {
+        return format!("odradek sim --pressure --seed {seed} --trace");
+    }
     let nodes = match (options.nodes, options.controllers) {
         (1, _) => String::new(),
         (nodes, None) => format!("--nodes {nodes} "),

@@ -79,7 +79,11 @@ impl Connection {
     }
 }
 
-async fn in_time<T>(rt: &Rt, patience: Duration, f: impl Future<Output = T>) -> Result<T, Lost> {
+pub(crate) async fn in_time<T>(
+    rt: &Rt,
+    patience: Duration,
+    f: impl Future<Output = T>,
+) -> Result<T, Lost> {
     match select(pin!(f), rt.sleep(patience)).await {
         Either::Left((value, _)) => Ok(value),
         Either::Right(_) => Err(Lost::Silence),

@@ -16,10 +16,12 @@
 //!
 //! `operator` starts a cluster as the manual says, and draws its operations and an operator's slips.
 //!
+//! `pressure` gives a cluster little memory and more clients than fit, and stalls its nodes and disks.
+//!
 //! `sweep` does not draw faults, but tries every damage and every failed call over a few short histories.
 //!
-//! In runs from a seed, nodes have up to 8 cores, and partitions move between them throughout and right before
-//! faults.
+//! In runs from a seed, nodes have up to 8 cores, or 64 under pressure. Partitions move between them throughout
+//! and right before faults.
 //!
 //! The same seed and options give the same history, down to the last scheduling decision, which
 //! [`Outcome::hash`] confirms. A failure names its seed, and [`replay_command`] replays it with a
@@ -38,6 +40,7 @@ mod invariants;
 mod node;
 mod operator;
 mod options;
+mod pressure;
 mod record;
 mod rng;
 mod run;

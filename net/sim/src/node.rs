@@ -41,7 +41,7 @@ struct Life {
 impl Node {
     /// A node that was never started; `settings` are `KEY=VALUE`.
     pub(crate) fn new(world: Rc<World>, seed: u64, settings: Vec<String>) -> Self {
-        let machine = world.add_node(CORES_MAX);
+        let machine = world.add_node(MACHINE_CORES);
         let addr = SocketAddr::new(world.ip(machine), 9092);
         let moves = RefCell::new(Rng::new(seed.rotate_left(16) ^ u64::from(machine.0)).fork());
         let next_move = Cell::new(0);
@@ -207,8 +207,10 @@ pub(crate) fn draw_cores(rng: &mut Rng) -> usize {
     *rng.pick(&[1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 5, CORES_MAX])
 }
 
-/// The most cores that a simulated node has.
+/// The most cores that [`draw_cores`] gives a node.
 const CORES_MAX: usize = 8;
+/// Only runs under pressure use them all.
+const MACHINE_CORES: usize = 64;
 /// The most operations between two requests for a move between cores.
 const MOVE_GAP_MAX: u64 = 30;
 

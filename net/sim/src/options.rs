@@ -25,6 +25,8 @@ pub struct Options {
     pub is_tiered: bool,
     /// If set, an operator sets up and runs a cluster, and the options above do not apply.
     pub operator: Option<Operator>,
+    /// Whether three brokers get more load than their memory budgets hold. The options above do not apply then.
+    pub is_under_pressure: bool,
     /// A bug to plant, to check that the invariants find it.
     pub plant: Option<Plant>,
     /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
@@ -81,6 +83,7 @@ impl Options {
             groups,
             is_tiered: false,
             operator: None,
+            is_under_pressure: false,
             plant: None,
             fault: None,
             trace: None,
@@ -107,7 +110,7 @@ pub struct Outcome {
     pub spreads: usize,
     /// With tiered storage: the faults of the store and the work of the nodes, with their counts.
     pub tiered: BTreeMap<&'static str, u64>,
-    /// With an operator: what happened, with the counts.
+    /// With an operator or under pressure: what happened, with the counts.
     pub actions: BTreeMap<&'static str, u64>,
     /// Task polls: the simulation's measure of work.
     pub polls: u64,

@@ -23,6 +23,7 @@ use crate::invariants;
 use crate::node::{Node, draw_cores, node_settings, start_moves};
 use crate::operator;
 use crate::options::{Options, Outcome};
+use crate::pressure;
 use crate::rng::Rng;
 use crate::tier::Tiering;
 use crate::workload::member::{SimGroups, settle};
@@ -33,6 +34,7 @@ use crate::workload::{Client, Scene, transactions};
 pub fn run(seed: u64, options: Options) -> Outcome {
     match options.nodes {
         _ if options.operator.is_some() => operator::run(seed, options),
+        _ if options.is_under_pressure => pressure::run(seed, options),
         0 | 1 => Run::new(seed, options).finish(),
         _ => cluster::run(seed, options),
     }

@@ -155,7 +155,7 @@ impl Run {
         let machine = self.machine(place);
         self.others(place, true).iter().for_each(|other| self.world.cut(machine, *other));
         self.world.run_for(REPLACEMENT_MAX);
-        self.scene.history.borrow_mut().cut_off = Some(BrokerId(machine.0.into()));
+        self.scene.history.borrow_mut().ending.cut_off = Some(BrokerId(machine.0.into()));
     }
 
     fn others(&self, place: usize, and_clients: bool) -> Vec<NodeId> {

@@ -24,7 +24,7 @@ impl Run {
         {
             let mut history = self.scene.history.borrow_mut();
             (history.whole, history.outdated) = (false, true);
-            history.permanent_fault = Some((fault, self.scene.now()));
+            history.ending.permanent_fault = Some((fault, self.scene.now()));
         }
         match fault {
             Fault::BrokenDisk => self.break_disk(place),

@@ -3,6 +3,7 @@
 
 pub(crate) mod deliveries;
 pub(crate) mod operator;
+pub(crate) mod pressure;
 pub(crate) mod tier;
 
 use std::fmt;
@@ -17,6 +18,7 @@ use wire::primitives::Uuid;
 
 use self::deliveries::Deliveries;
 use self::operator::OperatorHistory;
+use self::pressure::PressureHistory;
 use self::tier::TierHistory;
 use crate::faults::Fault;
 use crate::record::RecordId;
@@ -293,6 +295,15 @@ pub struct Violation {
     pub message: String,
 }
 
+/// What stays broken at the end of a run.
+#[derive(Debug, Default)]
+pub(crate) struct Ending {
+    /// The broker that was cut off, for longer than its session.
+    pub cut_off: Option<BrokerId>,
+    /// The fault that never heals, and when it began.
+    pub permanent_fault: Option<(Fault, Duration)>,
+}
+
 /// Everything recorded during one run.
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -316,10 +327,8 @@ pub(crate) struct History {
     pub whole: bool,
     /// The time, near the end of the run, since which all nodes have the same metadata.
     pub calm_since: Option<Duration>,
-    /// The broker that was cut off at the end of the run, for longer than its session.
-    pub cut_off: Option<BrokerId>,
-    /// The fault that never heals, with which the run ends, and when it began.
-    pub permanent_fault: Option<(Fault, Duration)>,
+    /// What stays broken at the end of the run.
+    pub ending: Ending,
     /// How long audits waited for partitions to accept a record.
     pub append_waits: Vec<AppendWait>,
     /// The brokers that were reported as leader, by partition and leader epoch.
@@ -335,6 +344,8 @@ pub(crate) struct History {
     pub tier: TierHistory,
     /// What was promised and seen in a run with an operator.
     pub operator: OperatorHistory,
+    /// What was measured in a run under pressure.
+    pub pressure: PressureHistory,
     /// Prints trace lines, if tracing is on.
     pub(crate) trace: Option<fn(&str)>,
 }

@@ -6,7 +6,7 @@ use super::Report;
 use crate::history::History;
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    let Some((broker, image)) = history.cut_off.zip(history.newest_image()) else { return };
+    let Some((broker, image)) = history.ending.cut_off.zip(history.newest_image()) else { return };
     for (topic, id, partition) in image.topics().partitions() {
         if partition.isr.len() > 1 && partition.isr.contains(&broker) {
             let (topic, id) = (&topic.name, id.0);

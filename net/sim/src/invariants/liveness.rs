@@ -8,7 +8,7 @@ use super::Report;
 use crate::history::History;
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    let Some((fault, since)) = history.permanent_fault else { return };
+    let Some((fault, since)) = history.ending.permanent_fault else { return };
     for wait in history.append_waits.iter().filter(|wait| wait.began >= since) {
         if wait.took > WAIT_MAX {
             let (place, took) = (wait.place, wait.took);

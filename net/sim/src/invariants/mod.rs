@@ -21,9 +21,12 @@ mod leaders;
 pub(crate) mod leftovers;
 mod liveness;
 mod log_start;
+mod memory;
 mod offsets;
 mod one_cluster;
+mod order;
 mod owned;
+mod progress;
 mod quorum;
 mod remote_reads;
 mod removals;
@@ -51,6 +54,15 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
         all.extend(report.found);
     }
     all
+}
+
+/// Whether a run under pressure has failed so far. The invariants that need its audit are left out.
+pub(crate) fn is_violated_under_pressure(history: &History) -> bool {
+    let mut report = Report { invariant: "", found: Vec::new() };
+    for check in [memory::check, order::check, progress::check] {
+        check(history, &mut report);
+    }
+    !history.violations.is_empty() || !report.found.is_empty()
 }
 
 /// Collects the violations of one invariant.
@@ -90,9 +102,12 @@ const TABLE: &[(&str, Check)] = &[
     ("leaders", leaders::check),
     ("liveness", liveness::check),
     ("log_start", log_start::check),
+    ("memory", memory::check),
     ("offsets", offsets::check),
     ("one_cluster", one_cluster::check),
+    ("order", order::check),
     ("owned", owned::check),
+    ("progress", progress::check),
     ("quorum", quorum::check),
     ("remote_reads", remote_reads::check),
     ("removals", removals::check),

@@ -9,6 +9,7 @@ pub(crate) mod audit;
 mod committer;
 pub(crate) mod consumer;
 mod copies;
+pub(crate) mod crowd;
 pub(crate) mod idempotent;
 mod leaders;
 pub(crate) mod member;

@@ -33,6 +33,8 @@ pub(super) enum Size {
     Any,
     /// About 100 KB.
     Large,
+    /// One record with about that many bytes.
+    Of(usize),
 }
 
 /// One partition's result in a Produce response.
@@ -57,6 +59,7 @@ pub(super) fn prepare(
     let (count, filler) = match size {
         Size::Any => (*rng.pick(&[1, 1, 1, 2, 3, 8]), *rng.pick(&[0, 10, 60, 200, 900, 3_000])),
         Size::Large => *rng.pick(&[(1, 100_000), (4, 25_000), (5, 17_777), (2, 60_000)]),
+        Size::Of(bytes) => (1, bytes),
     };
     let records: Vec<RecordId> = (0..count).map(|index| RecordId::of(number, index)).collect();
     let (id, epoch, base_sequence) = producer.unwrap_or((-1, -1, -1));

@@ -38,7 +38,7 @@ pub(super) struct Part {
 
 /// One partition of a Fetch response as decoded, before it is added to the history.
 pub(super) struct RawPart {
-    place: Place,
+    pub(super) place: Place,
     pub(super) code: ErrorCode,
     high_watermark: i64,
     pub(super) log_start: i64,
@@ -97,7 +97,13 @@ impl Client {
         known.copied().unwrap_or(-1)
     }
 
-    fn take_in(&self, raw: RawPart, from: i64, known_epoch: i32, sent: Duration) -> Part {
+    pub(super) fn take_in(
+        &self,
+        raw: RawPart,
+        from: i64,
+        known_epoch: i32,
+        sent: Duration,
+    ) -> Part {
         let RawPart { place, code, high_watermark, log_start, batches } = raw;
         let batches = batches.unwrap_or_else(|what| {
             self.scene.violate("stable", format!("{place} from {from}: {what}"));

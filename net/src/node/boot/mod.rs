@@ -18,6 +18,7 @@ mod cluster_id;
 mod founding;
 mod handle;
 mod listeners;
+mod memory_probe;
 mod prepare;
 mod roles;
 pub(crate) mod stop;
@@ -42,6 +43,7 @@ pub use self::handle::{Control, CoreStart, Handle, Ready, core_starts, core_star
 pub(crate) use self::handle::{Probe, core_starts_probed};
 use self::handle::{Purpose, Role};
 use self::listeners::{bind, open};
+pub use self::memory_probe::MemoryProbe;
 use self::prepare::prepare;
 pub(crate) use self::roles::Roles;
 use crate::api::{self, ApiCore, receive};

@@ -11,6 +11,7 @@ use futures_util::future::{Either, select};
 use wire::plant::Plant;
 
 use super::listeners::{listening, outgoing};
+use super::memory_probe::MemoryProbe;
 use super::{BootError, Purpose, arrive, cluster_id};
 use crate::api;
 use crate::controller::check;
@@ -71,6 +72,7 @@ pub(super) async fn prepare(
         probes: Default::default(),
         config,
     });
+    rt.report(|| MemoryProbe(Arc::clone(&node)));
     Ok((node, dirs, checked))
 }
 
