@@ -122,6 +122,9 @@ fn summarize(summary: &Summary, seconds: f64) {
     for (what, times) in summary.tiered.iter().chain(&summary.actions) {
         println!("{times:>9} {what}");
     }
+    for (budget, seeds) in &summary.full_budgets {
+        println!("{seeds:>9} seeds in which requests waited for the budget {budget}");
+    }
 }
 
 /// Sends the nodes' log lines to standard output, interleaved with the trace.

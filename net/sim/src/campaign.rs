@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 
 use crate::faults::Fault;
 use crate::history::Violation;
@@ -30,6 +30,8 @@ pub struct Summary {
     pub tiered: BTreeMap<&'static str, u64>,
     /// The sums of [`Outcome::actions`].
     pub actions: BTreeMap<&'static str, u64>,
+    /// The number of runs in which each memory budget was full.
+    pub full_budgets: BTreeMap<&'static str, u64>,
     /// The violations of the runs that failed, by seed.
     pub failed: BTreeMap<u64, Vec<Violation>>,
 }
@@ -77,6 +79,7 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             spreads: 0,
             tiered: BTreeMap::new(),
             actions: BTreeMap::new(),
+            full_budgets: BTreeSet::new(),
             polls: 0,
             virtual_time: std::time::Duration::ZERO,
             violations: vec![violation],
@@ -103,6 +106,9 @@ impl Summary {
         }
         for (what, times) in outcome.actions {
             *self.actions.entry(what).or_default() += times;
+        }
+        for budget in outcome.full_budgets {
+            *self.full_budgets.entry(budget).or_default() += 1;
         }
         if !outcome.violations.is_empty() {
             self.failed.insert(outcome.seed, outcome.violations);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use wire::plant::Plant;
 
 use crate::faults::Fault;
@@ -112,6 +112,8 @@ pub struct Outcome {
     pub tiered: BTreeMap<&'static str, u64>,
     /// With an operator or under pressure: what happened, with the counts.
     pub actions: BTreeMap<&'static str, u64>,
+    /// Under pressure: the memory budgets for which requests had to wait.
+    pub full_budgets: BTreeSet<&'static str>,
     /// Task polls: the simulation's measure of work.
     pub polls: u64,
     /// Virtual time that passed.

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::{BTreeMap, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
@@ -148,6 +148,7 @@ impl Run {
             spreads: 0,
             tiered: history.tier.counts.clone(),
             actions: BTreeMap::new(),
+            full_budgets: BTreeSet::new(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

@@ -33,6 +33,11 @@ fn bugs_that_an_operator_meets_are_found() {
     find(&Plant::OF_OPERATORS, Options { operator: Some(Operator::Careful), ..Options::new(1, 0) });
 }
 
+#[test]
+fn bugs_that_only_full_budgets_show_are_found() {
+    find(&Plant::OF_PRESSURE, Options { is_under_pressure: true, ..Options::new(3, 0) });
+}
+
 /// `.ci/long slow` plants every bug, also those whose runs take long.
 fn is_slow_run() -> bool {
     std::env::var_os("ODRADEK_SLOW").is_some()
@@ -136,6 +141,9 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::SecondCluster => Some("one_cluster"),
         Plant::EarlyRetention => Some("kept"),
         Plant::FullIsr => Some("well"),
+        Plant::SharedBudget | Plant::KeptFrames => Some("progress"),
+        Plant::OvertakenRequests => Some("order"),
+        Plant::UncountedChunks => Some("memory"),
         _ => None,
     }
 }

@@ -205,6 +205,7 @@ impl Run {
             spreads: history.steps.iter().filter(is_spread).count(),
             tiered: history.tier.counts.clone(),
             actions: BTreeMap::new(),
+            full_budgets: BTreeSet::new(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::cx::CacheFact;
 use engine::ids::BrokerId;
 use net::budgets::BudgetId;
 use replication::image::Image;
@@ -96,17 +97,20 @@ pub(crate) struct BudgetUse {
     pub(crate) limit: Option<u64>,
     /// The most that the cores had borrowed at once.
     pub(crate) peak: u64,
+    /// The most that oversized requests had beside the budget.
+    pub(crate) oversized_peak: u64,
+    /// The number of clients in the load.
+    pub(crate) clients: u64,
     /// The bytes in use, and the requests that wait, some seconds after the last client has gone.
     pub(crate) left: u64,
     pub(crate) waiting: u64,
 }
 
-/// The log chunks of a core while no client is connected.
+/// What a core has reported about its log chunks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChunkUse {
     pub(crate) node: BrokerId,
-    /// The bytes that are allocated.
-    pub(crate) alive: u64,
-    /// The bytes that the cache counts.
-    pub(crate) counted: u64,
+    pub(crate) cache: CacheFact,
+    /// Whether the last client had gone some seconds before.
+    pub(crate) is_idle: bool,
 }

@@ -1,6 +1,8 @@
-//! Every buffer is counted for as long as anybody holds it. A budget exceeds its limit by at most one request,
-//! and is empty again when the clients have gone.
+//! Every buffer is counted for as long as anybody holds it. A budget stays within its limit, plus one oversized
+//! request and the connections' own amounts. When the clients have gone, the budgets are empty, the cache is
+//! within its limit, and no response pins a chunk.
 
+use engine::cx::CacheFact;
 use net::budgets::BudgetId;
 
 use super::Report;
@@ -8,34 +10,62 @@ use crate::history::History;
 use crate::history::pressure::{BudgetUse, ChunkUse};
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    for &ChunkUse { node, alive, counted } in &history.pressure.chunks {
-        if alive > counted {
-            report.violated(format!(
-                "a core of node {node} holds {alive} bytes of log chunks, but counts {counted}"
-            ));
-        }
+    if let Some(what) = history.pressure.chunks.iter().find_map(chunk_fault) {
+        report.violated(what);
     }
-    for &BudgetUse { node, budget, limit, peak, left, waiting } in &history.pressure.budgets {
-        let name = budget.name();
-        if let Some(limit) = limit.filter(|limit| peak > limit + REQUEST_MAX) {
-            report.violated(format!("node {node} used {peak} bytes of {name}, which has {limit}"));
-        }
-        if waiting > 0 || left > of_idle_nodes(budget) {
-            report.violated(format!(
-                "the clients have gone, but node {node} uses {left} bytes of {name}, and {waiting} \
-                 requests wait for it"
-            ));
-        }
-    }
+    history.pressure.budgets.iter().filter_map(budget_fault).for_each(|it| report.violated(it));
 }
 
-/// What the long polls of the other nodes may hold.
-fn of_idle_nodes(budget: BudgetId) -> u64 {
-    match budget {
-        BudgetId::Connections | BudgetId::Buffers | BudgetId::Polls => 1 << 20,
-        _ => 0,
+fn chunk_fault(&ChunkUse { node, cache, is_idle }: &ChunkUse) -> Option<String> {
+    let CacheFact { alive_bytes, counted_bytes, limit_bytes, pinned_bytes } = cache;
+    if alive_bytes != counted_bytes {
+        return Some(format!(
+            "a core of node {node} holds {alive_bytes} bytes of log chunks, but counts {counted_bytes}"
+        ));
     }
+    (is_idle && (counted_bytes > limit_bytes || pinned_bytes > 0)).then(|| {
+        format!(
+            "the clients have gone, but a core of node {node} caches {counted_bytes} bytes with a limit \
+             of {limit_bytes}, and pins {pinned_bytes} more"
+        )
+    })
 }
 
-/// More than the largest request of the load takes.
-const REQUEST_MAX: u64 = 16 << 20;
+fn budget_fault(usage: &BudgetUse) -> Option<String> {
+    let &BudgetUse { node, budget, limit, peak, oversized_peak, clients, left, waiting } = usage;
+    let name = budget.name();
+    let most = match budget {
+        BudgetId::Connections => Some(clients * OF_CLIENT + OF_NODES),
+        BudgetId::Buffers => limit.map(|limit| limit + clients * BUFFER + OF_IDLE_NODES),
+        // A request may grow once it is decoded, and the next ones then wait longer.
+        _ => limit.map(|limit| limit + limit / 4 + REQUEST),
+    };
+    if let Some(most) = most.filter(|most| peak > *most) {
+        return Some(format!(
+            "node {node} used {peak} bytes of {name} with {clients} clients; its limit is {limit:?}, and \
+             {most} with the stated amounts"
+        ));
+    }
+    if oversized_peak > OVERSIZED_MAX {
+        return Some(format!("node {node} used {oversized_peak} bytes beside the budget {name}"));
+    }
+    let of_nodes = matches!(budget, BudgetId::Connections | BudgetId::Buffers);
+    (waiting > 0 || left > if of_nodes { OF_IDLE_NODES } else { 0 }).then(|| {
+        format!(
+            "the clients have gone, but node {node} uses {left} bytes of {name}, and {waiting} requests \
+             wait for it"
+        )
+    })
+}
+
+/// What a connection may always have for a request, and for receiving.
+const REQUEST: u64 = 128 << 10;
+const BUFFER: u64 = 64 << 10;
+/// A client's request, and the records of its response.
+const OF_CLIENT: u64 = REQUEST + (64 << 10);
+/// The responses of two followers with three cores each, and the nodes' requests.
+const OF_NODES: u64 = 16 << 20;
+/// The long polls of the other nodes.
+const OF_IDLE_NODES: u64 = 1 << 20;
+/// The largest request of any load: DescribeConfigs of 520 topics.
+const OVERSIZED_MAX: u64 = 16 << 20;

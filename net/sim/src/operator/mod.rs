@@ -284,6 +284,7 @@ impl Run {
             core_moves: 0,
             spreads: 0,
             tiered: BTreeMap::new(),
+            full_budgets: BTreeSet::new(),
             polls: self.world.polls(),
             virtual_time: self.now(),
             actions: self.counts,

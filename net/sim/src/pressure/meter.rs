@@ -4,62 +4,87 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use cold::{BTreeMap, BTreeSet};
+use engine::cx::CacheFact;
 use engine::ids::BrokerId;
 use engine::rt::sim::World;
 use net::boot::MemoryProbe;
 use net::budgets::BudgetId;
 
-use crate::history::pressure::{BudgetUse, PressureHistory};
+use crate::history::pressure::{BudgetUse, ChunkUse, PressureHistory};
 
-pub(super) struct Meter {
-    nodes: Rc<RefCell<BTreeMap<BrokerId, Watched>>>,
+pub(super) struct Meter(Rc<RefCell<Readings>>);
+
+#[derive(Default)]
+struct Readings {
+    nodes: BTreeMap<BrokerId, Watched>,
+    chunks: Vec<ChunkUse>,
+    is_idle: bool,
 }
 
 struct Watched {
     probe: MemoryProbe,
-    /// The most that was borrowed from each budget during this load, in the order of [`BudgetId::ALL`].
-    peaks: Vec<u64>,
+    /// The most that was borrowed from each budget during this load, and the most that oversized requests had
+    /// beside it. In the order of [`BudgetId::ALL`].
+    peaks: Vec<(usize, usize)>,
 }
 
 impl Meter {
     /// A meter for the nodes that start from now on.
     pub(super) fn new(world: &World) -> Self {
-        let nodes = Rc::new(RefCell::new(BTreeMap::new()));
-        let found = Rc::clone(&nodes);
+        let readings = Rc::new(RefCell::new(Readings::default()));
+        let (of_probes, of_caches) = (Rc::clone(&readings), Rc::clone(&readings));
         world.observe(move |machine, probe: MemoryProbe| {
-            let watched = Watched { probe, peaks: vec![0; BudgetId::ALL.len()] };
-            found.borrow_mut().insert(BrokerId(machine.0.into()), watched);
+            let watched = Watched { probe, peaks: vec![(0, 0); BudgetId::ALL.len()] };
+            of_probes.borrow_mut().nodes.insert(BrokerId(machine.0.into()), watched);
         });
-        Self { nodes }
+        world.observe(move |machine, cache: CacheFact| {
+            let Readings { chunks, is_idle, .. } = &mut *of_caches.borrow_mut();
+            chunks.push(ChunkUse { node: BrokerId(machine.0.into()), cache, is_idle: *is_idle });
+        });
+        Self(readings)
     }
 
     pub(super) fn sample(&self) {
-        for Watched { probe, peaks } in self.nodes.borrow_mut().values_mut() {
-            for (id, peak) in BudgetId::ALL.iter().zip(peaks) {
-                *peak = (probe.budgets().pool(*id).lent() as u64).max(*peak);
+        for Watched { probe, peaks } in self.0.borrow_mut().nodes.values_mut() {
+            let budgets = probe.budgets();
+            for (&id, (usual, oversized)) in BudgetId::ALL.iter().zip(peaks) {
+                *usual = budgets.pool(id).lent().max(*usual);
+                *oversized = budgets.oversized(id).lent().max(*oversized);
             }
         }
     }
 
-    /// Records the peaks of a load, and what is left now that its clients have gone.
-    pub(super) fn finish_load(&self, history: &mut PressureHistory) {
-        for (&node, Watched { probe, peaks }) in self.nodes.borrow_mut().iter_mut() {
-            let states = probe.budgets().states().into_iter();
-            history.budgets.extend(states.zip(peaks).map(|(state, peak)| BudgetUse {
-                node,
-                budget: state.id,
-                limit: state.limit,
-                peak: std::mem::take(peak),
-                left: state.usage.used,
-                waiting: state.usage.waiting,
-            }));
+    /// From now on until the load is finished, the nodes should have released all that it needed.
+    pub(super) fn expect_idleness(&self) {
+        self.0.borrow_mut().is_idle = true;
+    }
+
+    /// Records the peaks of a load of that many clients, and what is left now that they have gone.
+    pub(super) fn finish_load(&self, clients: usize, history: &mut PressureHistory) {
+        let Readings { nodes, chunks, is_idle } = &mut *self.0.borrow_mut();
+        history.chunks.append(chunks);
+        *is_idle = false;
+        for (&node, Watched { probe, peaks }) in nodes.iter_mut() {
+            for (state, peaks) in probe.budgets().states().into_iter().zip(peaks) {
+                let (usual, oversized) = std::mem::take(peaks);
+                history.budgets.push(BudgetUse {
+                    node,
+                    budget: state.id,
+                    limit: state.limit,
+                    peak: usual as u64,
+                    oversized_peak: oversized as u64,
+                    clients: clients as u64,
+                    left: state.usage.used,
+                    waiting: state.usage.waiting,
+                });
+            }
         }
     }
 
-    /// The budgets for which a request has had to wait, on any node.
-    pub(super) fn filled(&self) -> BTreeSet<BudgetId> {
-        let nodes = self.nodes.borrow();
-        let states = nodes.values().flat_map(|node| node.probe.budgets().states());
-        states.filter(|state| !state.usage.waited.is_zero()).map(|state| state.id).collect()
+    /// The names of the budgets for which a request has had to wait, on any node.
+    pub(super) fn filled(&self) -> BTreeSet<&'static str> {
+        let readings = self.0.borrow();
+        let states = readings.nodes.values().flat_map(|node| node.probe.budgets().states());
+        states.filter(|state| !state.usage.waited.is_zero()).map(|state| state.id.name()).collect()
     }
 }

@@ -136,7 +136,10 @@ impl Run {
         if !self.has_failed() {
             self.call(|mut client| async move { client.wait_until_converged().await });
             self.world.run_for(COOL_DOWN);
-            self.meter.finish_load(&mut scene.history.borrow_mut().pressure);
+            self.meter.expect_idleness();
+            self.world.run_for(REPORT_GAP);
+            let clients = episode.crowds.iter().map(|crowd| crowd.clients).sum();
+            self.meter.finish_load(clients, &mut scene.history.borrow_mut().pressure);
         }
     }
 
@@ -237,13 +240,10 @@ impl Run {
         invariants::is_violated_under_pressure(&self.scene.history.borrow())
     }
 
-    fn outcome(mut self, seed: u64) -> Outcome {
+    fn outcome(self, seed: u64) -> Outcome {
         for (id, node) in (1..).zip(&self.nodes).filter(|(_, node)| node.has_ended()) {
             let why = node.why_ended().unwrap_or_default();
             self.scene.violate("alive", format!("node {id} ended: {why}"));
-        }
-        for budget in self.meter.filled() {
-            *self.counts.entry(budget.name()).or_default() += 1;
         }
         let has_failed = self.has_failed();
         let mut history = self.scene.history.borrow_mut();
@@ -265,6 +265,7 @@ impl Run {
             spreads: 0,
             tiered: BTreeMap::new(),
             actions: self.counts,
+            full_budgets: self.meter.filled(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),
@@ -299,8 +300,10 @@ fn observe(world: &World, scene: &Rc<Scene>) {
 const BROKERS: usize = 3;
 /// The time that the light clients have for themselves, in which members join their groups.
 const WARM_UP: Duration = Duration::from_millis(200);
-/// Time for the cores to notice closed connections, end their long polls, and report their budgets again.
-const COOL_DOWN: Duration = Duration::from_millis(3_500);
+/// Time for the cores to notice closed connections, and to end their long polls.
+const COOL_DOWN: Duration = Duration::from_millis(2_500);
+/// Every core reports its memory within this time.
+const REPORT_GAP: Duration = Duration::from_millis(1_100);
 const SAMPLE_GAP: Duration = Duration::from_millis(5);
 /// A partition moves after one in this many samples.
 const MOVE_ONE_IN: u64 = 20;
