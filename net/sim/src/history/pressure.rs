@@ -96,9 +96,9 @@ pub(crate) struct BudgetUse {
     pub(crate) budget: BudgetId,
     pub(crate) limit: Option<u64>,
     /// The most that the cores had borrowed at once.
-    pub(crate) peak: u64,
-    /// The most that oversized requests had beside the budget.
-    pub(crate) oversized_peak: u64,
+    pub(crate) lent_peak: u64,
+    /// The most that they reported as used, which includes an oversized request.
+    pub(crate) used_peak: u64,
     /// The number of clients in the load.
     pub(crate) clients: u64,
     /// The bytes in use, and the requests that wait, some seconds after the last client has gone.

@@ -32,22 +32,23 @@ fn chunk_fault(&ChunkUse { node, cache, is_idle }: &ChunkUse) -> Option<String> 
 }
 
 fn budget_fault(usage: &BudgetUse) -> Option<String> {
-    let &BudgetUse { node, budget, limit, peak, oversized_peak, clients, left, waiting } = usage;
+    let &BudgetUse { node, budget, limit, lent_peak, used_peak, clients, left, waiting } = usage;
     let name = budget.name();
-    let most = match budget {
-        BudgetId::Connections => Some(clients * OF_CLIENT + OF_NODES),
-        BudgetId::Buffers => limit.map(|limit| limit + clients * BUFFER + OF_IDLE_NODES),
-        // A request may grow once it is decoded, and the next ones then wait longer.
-        _ => limit.map(|limit| limit + limit / 4 + REQUEST),
+    let most = match (budget, limit) {
+        (_, None) => clients * OF_CLIENT + OF_NODES,
+        (BudgetId::Buffers, Some(limit)) => limit + clients * BUFFER + OF_IDLE_NODES,
+        // Each connection's newest request may grow once it is decoded.
+        (BudgetId::Pipelined, Some(limit)) => limit + clients * REQUEST,
+        // A response may be larger than its estimate, and the next requests then wait longer.
+        (_, Some(limit)) => limit + limit / 4 + REQUEST,
     };
-    if let Some(most) = most.filter(|most| peak > *most) {
+    // A budget without a limit lends any amount, and has no oversized requests.
+    let (peak, oversized) = if limit.is_some() { (lent_peak, OVERSIZED_MAX) } else { (0, 0) };
+    if peak > most || used_peak > most + oversized {
         return Some(format!(
-            "node {node} used {peak} bytes of {name} with {clients} clients; its limit is {limit:?}, and \
-             {most} with the stated amounts"
+            "node {node} lent {peak} and used {used_peak} bytes of {name} with {clients} clients; its \
+             limit is {limit:?}, and {most} with the stated amounts"
         ));
-    }
-    if oversized_peak > OVERSIZED_MAX {
-        return Some(format!("node {node} used {oversized_peak} bytes beside the budget {name}"));
     }
     let of_nodes = matches!(budget, BudgetId::Connections | BudgetId::Buffers);
     (waiting > 0 || left > if of_nodes { OF_IDLE_NODES } else { 0 }).then(|| {

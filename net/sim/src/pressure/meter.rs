@@ -19,13 +19,14 @@ struct Readings {
     nodes: BTreeMap<BrokerId, Watched>,
     chunks: Vec<ChunkUse>,
     is_idle: bool,
+    samples: u64,
 }
 
 struct Watched {
     probe: MemoryProbe,
-    /// The most that was borrowed from each budget during this load, and the most that oversized requests had
-    /// beside it. In the order of [`BudgetId::ALL`].
-    peaks: Vec<(usize, usize)>,
+    /// The most that was borrowed from each budget during this load, and the most that the cores reported as
+    /// used. In the order of [`BudgetId::ALL`].
+    peaks: Vec<(u64, u64)>,
 }
 
 impl Meter {
@@ -45,11 +46,17 @@ impl Meter {
     }
 
     pub(super) fn sample(&self) {
-        for Watched { probe, peaks } in self.0.borrow_mut().nodes.values_mut() {
+        let Readings { nodes, samples, .. } = &mut *self.0.borrow_mut();
+        *samples += 1;
+        for Watched { probe, peaks } in nodes.values_mut() {
             let budgets = probe.budgets();
-            for (&id, (usual, oversized)) in BudgetId::ALL.iter().zip(peaks) {
-                *usual = budgets.pool(id).lent().max(*usual);
-                *oversized = budgets.oversized(id).lent().max(*oversized);
+            for (&id, (lent, _)) in BudgetId::ALL.iter().zip(peaks.iter_mut()) {
+                *lent = (budgets.pool(id).lent() as u64).max(*lent);
+            }
+            if samples.is_multiple_of(SAMPLES_PER_REPORT) {
+                for (state, (_, used)) in budgets.states().iter().zip(peaks) {
+                    *used = state.usage.used.max(*used);
+                }
             }
         }
     }
@@ -61,18 +68,18 @@ impl Meter {
 
     /// Records the peaks of a load of that many clients, and what is left now that they have gone.
     pub(super) fn finish_load(&self, clients: usize, history: &mut PressureHistory) {
-        let Readings { nodes, chunks, is_idle } = &mut *self.0.borrow_mut();
+        let Readings { nodes, chunks, is_idle, .. } = &mut *self.0.borrow_mut();
         history.chunks.append(chunks);
         *is_idle = false;
         for (&node, Watched { probe, peaks }) in nodes.iter_mut() {
             for (state, peaks) in probe.budgets().states().into_iter().zip(peaks) {
-                let (usual, oversized) = std::mem::take(peaks);
+                let (lent_peak, used_peak) = std::mem::take(peaks);
                 history.budgets.push(BudgetUse {
                     node,
                     budget: state.id,
                     limit: state.limit,
-                    peak: usual as u64,
-                    oversized_peak: oversized as u64,
+                    lent_peak,
+                    used_peak,
                     clients: clients as u64,
                     left: state.usage.used,
                     waiting: state.usage.waiting,
@@ -88,3 +95,6 @@ impl Meter {
         states.filter(|state| !state.usage.waited.is_zero()).map(|state| state.id.name()).collect()
     }
 }
+
+/// The cores report only once a second.
+const SAMPLES_PER_REPORT: u64 = 100;
