@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::{BTreeMap, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
@@ -23,6 +23,7 @@ use crate::invariants;
 use crate::node::{Node, draw_cores, node_settings, start_moves};
 use crate::operator;
 use crate::options::{Options, Outcome};
+use crate::pressure;
 use crate::rng::Rng;
 use crate::tier::Tiering;
 use crate::workload::member::{SimGroups, settle};
@@ -33,6 +34,7 @@ use crate::workload::{Client, Scene, transactions};
 pub fn run(seed: u64, options: Options) -> Outcome {
     match options.nodes {
         _ if options.operator.is_some() => operator::run(seed, options),
+        _ if options.is_under_pressure => pressure::run(seed, options),
         0 | 1 => Run::new(seed, options).finish(),
         _ => cluster::run(seed, options),
     }
@@ -146,6 +148,7 @@ impl Run {
             spreads: 0,
             tiered: history.tier.counts.clone(),
             actions: BTreeMap::new(),
+            full_budgets: BTreeSet::new(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),
