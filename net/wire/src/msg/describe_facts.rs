@@ -178,8 +178,8 @@ wire! {
         /// that applies several changes at once joins them under the last offset. −1 for what only
         /// this node has seen.
         metadata_offset: i64 = -1,
-        /// `node`, `controller`, `leader`, `isr`, `reassignment`, `topic`, `config`, `security` or
-        /// `rebalance`.
+        /// `node`, `controller`, `leader`, `isr`, `reassignment`, `topic`, `config`, `security`,
+        /// `rebalance` or `memory`.
         kind: String,
         /// It made the cluster less safe or less available.
         is_warning: bool,
@@ -271,6 +271,39 @@ wire! {
         listener_rejecting_users: Option<String> [0.., tag 1] = None,
         /// The added controller listener, if it admits PLAIN logins that the inter-broker listener rejects.
         listener_admitting_users: Option<String> [0.., tag 2] = None,
+        budgets: Vec<BudgetFacts> [0.., tag 3],
+    }
+
+    /// One of the node's memory budgets. It describes itself, so that a caller can show the budgets of
+    /// any release.
+    struct BudgetFacts {
+        name: String,
+        /// What it holds, as a phrase that can follow "for".
+        holds: String,
+        /// What the operator can do if it stays full.
+        remedy: String,
+        /// −1 if each connection has a limit instead.
+        limit_bytes: i64 = -1,
+        used_bytes: i64,
+        /// The requests that wait for it now.
+        waiting: i64,
+        /// The sum of the times that requests have waited for it, since the node's start.
+        waited_ms: i64,
+        /// For how long it has been full; 0 if it is not.
+        full_ms: i64,
+        /// It has been full for so long that the operator should know.
+        stays_full: bool,
+        /// Its largest users while it is full, the largest first.
+        users: Vec<BudgetUser>,
+        /// `users` is left out, because the caller lacks ALTER on the cluster.
+        hides_users: bool,
+    }
+
+    /// A client or a group that holds much of a budget.
+    struct BudgetUser {
+        /// It contains text that a client has chosen.
+        name: String,
+        bytes: i64,
     }
 
     /// The certificate of a listener.
