@@ -49,6 +49,24 @@ fn requests_share_what_connections_there_are() {
 }
 
 #[test]
+fn callers_that_send_without_a_pause_starve_no_other() {
+    let counts = Shell::start(1, 1, &[]).run(Duration::from_secs(60), |rt, addr| async move {
+        let (peers, to) = (Peers::new(&rt, "1", &Arc::default()), endpoint(addr));
+        let left = std::cell::Cell::new(640_i32);
+        let callers = (0..64).map(async |_| {
+            let mut count = 0;
+            while left.replace(left.get() - 1) > 0 {
+                peers.call(&to, &GREETING, TIMEOUT).await.expect("a response");
+                count += 1;
+            }
+            count
+        });
+        futures_util::future::join_all(callers).await
+    });
+    assert!(counts.iter().all(|count| *count >= 5), "the mean is 10: {counts:?}");
+}
+
+#[test]
 fn a_channel_has_several_requests_on_their_way() {
     let shell = Shell::start(2, 1, &[]);
     shell.run(Duration::from_secs(60), |rt, addr| async move {

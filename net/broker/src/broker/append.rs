@@ -105,11 +105,8 @@ async fn produce(
         timeout_ms: TIMEOUT.as_millis() as i32,
         topic_data: vec![topic].into(),
     };
-    let frame = peers
-        .brokers
-        .call(&endpoint, &request, TIMEOUT + MARGIN)
-        .await
-        .map_err(Failure::network)?;
+    let frame =
+        peers.writes.call(&endpoint, &request, TIMEOUT + MARGIN).await.map_err(Failure::network)?;
     let response = frame.read::<ProduceResponse<'_>>().map_err(Failure::network)?;
     let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
     let result = result.ok_or_else(|| Failure::network("its response leaves the partition out"))?;

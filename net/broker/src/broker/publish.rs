@@ -95,7 +95,7 @@ impl Serve<BrokerCore> for ApplyChange {
             core.joined.get_or_init(|| core.rt.now());
             let changed = change.delta.brokers_changed.iter();
             for endpoint in changed.filter_map(|id| core.peers.broker_endpoint(*id)) {
-                core.peers.brokers.close_idle(&endpoint);
+                core.peers.close_idle_to_broker(&endpoint);
             }
             if !change.delta.brokers_changed.is_empty() {
                 // Leaders should stop waiting for a fenced follower at once.

@@ -19,6 +19,7 @@ mod probe;
 mod state;
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ use cold::BTreeMap;
 pub use config::listener::HostPort as Endpoint;
 use engine::buf::FramePool;
 use engine::rt::{Instant, Rt};
+use engine::waiters::{FifoLock, Signal};
+use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use wire::schema::Message;
 
@@ -38,7 +41,8 @@ pub use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 
 /// A core's pool of connections for small requests. Each connection carries one request at a time,
-/// so a slow request delays no other. Requests that must never wait use a separate `Peers`.
+/// so a slow request delays no other. When all are in use, requests get them in the order of their
+/// arrival. Requests that must not wait for each other use separate pools; see [`PeerCore`].
 pub struct Peers {
     rt: Rt,
     options: ChannelOptions,
@@ -54,6 +58,16 @@ pub struct Pool {
     pub busy: usize,
     /// After failures to connect: the end of the backoff, and its length.
     pause: Option<(Instant, Backoff)>,
+    queue: Rc<Queue>,
+}
+
+/// The requests that wait for a connection to one node. Only the first one watches the pool, so a long queue
+/// costs the core nothing.
+#[derive(Default)]
+struct Queue {
+    first: FifoLock,
+    /// A connection is no longer in use.
+    freed: Signal,
 }
 
 impl Peers {
@@ -66,6 +80,11 @@ impl Peers {
             way: Arc::clone(way),
         };
         Self { rt: rt.clone(), options, known: RefCell::default() }
+    }
+
+    /// A pool with connections of its own, which shares this one's settings and spare buffers.
+    fn beside(&self) -> Self {
+        Self { rt: self.rt.clone(), options: self.options.clone(), known: RefCell::default() }
     }
 
     /// Sends a request in the newest version that both sides support, and waits for its response.
@@ -104,31 +123,42 @@ impl Peers {
     }
 
     async fn take(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
+        let silent = || PeerError::Silent { endpoint: endpoint.clone() };
+        if self.rt.now() >= deadline {
+            return Err(silent());
+        }
+        let expired = async { self.rt.sleep_until(deadline).await };
+        let idle = match select(pin!(self.reserve(endpoint)), pin!(expired)).await {
+            Either::Left((idle, _)) => idle,
+            Either::Right(_) => return Err(silent()),
+        };
+        match idle {
+            Some(channel) => Ok(Lent { peers: self, channel }),
+            None => self.connect(endpoint, deadline).await,
+        }
+    }
+
+    /// Waits for a slot, and counts it as busy. Returns its connection, unless that has yet to be opened.
+    async fn reserve(&self, endpoint: &Endpoint) -> Option<Rc<Channel>> {
+        let queue = Rc::clone(&self.known.borrow_mut().entry(endpoint.clone()).or_default().queue);
+        let _first = queue.first.lock().await;
         loop {
             let now = self.rt.now();
-            if now >= deadline {
-                return Err(PeerError::Silent { endpoint: endpoint.clone() });
-            }
-            let wait = {
+            let paused_until = {
                 let mut all = self.known.borrow_mut();
                 forget_idle(&mut all, now);
-                let known = all.entry(endpoint.clone()).or_default();
-                if let Some((channel, _)) = known.idle.pop() {
+                let known = all.get_mut(endpoint).expect("a pool with a queue is kept");
+                let idle = known.idle.pop().map(|(channel, _)| channel);
+                let paused_until = known.pause.map(|(until, _)| until).filter(|until| *until > now);
+                if idle.is_some() || paused_until.is_none() && known.busy < CONNECTIONS_MAX {
                     known.busy += 1;
-                    return Ok(Lent { peers: self, channel });
+                    return idle;
                 }
-                match known.pause {
-                    Some((until, _)) if until > now => Some(until),
-                    _ if known.busy >= CONNECTIONS_MAX => Some(now + POLL_INTERVAL),
-                    _ => {
-                        known.busy += 1;
-                        None
-                    }
-                }
+                paused_until
             };
-            match wait {
-                Some(until) => self.rt.sleep_until(until.min(deadline)).await,
-                None => return self.connect(endpoint, deadline).await,
+            match paused_until {
+                Some(until) => self.rt.sleep_until(until).await,
+                None => queue.freed.raised().await,
             }
         }
     }
@@ -162,6 +192,7 @@ impl Peers {
     fn release(&self, endpoint: &Endpoint) {
         if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
             known.busy -= 1;
+            known.queue.freed.raise();
         }
     }
 }
@@ -208,7 +239,8 @@ fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
     all.retain(|_, known| {
         known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
         let pausing = known.pause.is_some_and(|(until, backoff)| until + backoff.pause() > now);
-        known.busy > 0 || !known.idle.is_empty() || pausing
+        let is_awaited = Rc::strong_count(&known.queue) > 1;
+        known.busy > 0 || !known.idle.is_empty() || pausing || is_awaited
     });
 }
 
@@ -223,8 +255,6 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const POOL_BYTES: usize = 1 << 20;
 /// Maximum number of connections to one node; further requests wait.
 pub const CONNECTIONS_MAX: usize = 16;
-/// How often a waiting request checks for a free connection.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a connection may stay idle. Brokers close theirs after ten minutes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// The range of backoffs between attempts to connect. They are short, because a restarted node is

@@ -3,13 +3,17 @@
 //!
 //! A request is retried until its timeout while no controller is known, it does not respond, or it
 //! is no longer active. Clients' requests are [forwarded](Forward) unchanged.
+//!
+//! An attempt also ends when another leader is elected, because the old one may hang. As after a timeout, the
+//! request may have been committed, and its repetition then finds the change already made.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
-use replication::controller::Rejection;
+use futures_util::future::{Either, select};
 use replication::controller::acls::{CreateAcls, DeleteAcls};
 use replication::controller::activate::RegisterController;
 use replication::controller::brokers::RegisterBroker;
@@ -26,7 +30,8 @@ use replication::controller::reassign::AlterReassignments;
 use replication::controller::recovery::LogEnd;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 use replication::controller::update_features::UpdateFeatures;
-use replication::image::{LeaderRecovery, Partition};
+use replication::controller::{ErrorKind, Rejection};
+use replication::image::{Image, LeaderRecovery, Partition};
 use wire::error_code::ErrorCode;
 use wire::msg::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use wire::msg::alter_partition::{self, AlterPartitionRequest, AlterPartitionResponse};
@@ -71,6 +76,8 @@ pub(super) trait RemoteCall: Call {
 pub(super) struct Timeouts {
     each: Duration,
     all: Duration,
+    /// How long a controller may still respond once its successor is known.
+    replaced: Duration,
 }
 
 /// A decoded response: its error code and its contents.
@@ -98,25 +105,42 @@ pub(super) async fn exchange<'q, Q: Message<'q>, T>(
         if active_controller(core).is_some() {
             return Err(ProposeError::NotController);
         }
-        let controller = core.quorum.replica.get().and_then(|replica| replica.active_controller());
-        let why = match controller {
+        let replica = core.quorum.replica.get();
+        let why = match replica.as_ref().and_then(|it| Some((it, it.active_controller()?))) {
             None => "no active controller is known".to_owned(),
-            Some(endpoint) => {
-                let frame = peers.call(&endpoint, request, timeouts.each).await;
-                match frame.and_then(|frame| read(&frame)) {
-                    Ok((code, response)) if code == ErrorCode::NONE.0 => return Ok(response),
-                    Ok((code, _)) if code == ErrorCode::NOT_CONTROLLER.0 => {
+            Some((replica, endpoint)) => {
+                let next_leader = replica.next_leader();
+                let replaced = async {
+                    next_leader.await;
+                    core.rt.sleep(timeouts.replaced).await;
+                };
+                let attempt = peers.call(&endpoint, request, timeouts.each);
+                let response = match select(pin!(attempt), pin!(replaced)).await {
+                    Either::Left((frame, _)) => Some(frame.and_then(|frame| read(&frame))),
+                    Either::Right(_) => None,
+                };
+                match response {
+                    Some(Ok((code, response))) if code == ErrorCode::NONE.0 => return Ok(response),
+                    Some(Ok((code, _))) if code != ErrorCode::NOT_CONTROLLER.0 => {
+                        return Err(ProposeError::Rejected(ErrorCode(code)));
+                    }
+                    Some(Ok(_)) | None => {
                         format!("{endpoint} is not the active controller any more")
                     }
-                    Ok((code, _)) => return Err(ProposeError::Rejected(ErrorCode(code))),
-                    Err(error) => error.to_string(),
+                    Some(Err(error)) => error.to_string(),
                 }
             }
         };
         if core.rt.now() >= deadline {
             return Err(ProposeError::Unreachable(why));
         }
-        core.rt.sleep(AGAIN).await;
+        match replica.filter(|replica| replica.leader().is_none()) {
+            // Thousands of clients' requests may wait here, and the election needs this core.
+            Some(replica) => {
+                select(pin!(replica.next_leader()), core.rt.sleep(LEADERLESS_AGAIN)).await;
+            }
+            None => core.rt.sleep(AGAIN).await,
+        }
     }
 }
 
@@ -341,14 +365,20 @@ impl RemoteCall for CreateTopics {
                 response.topics.iter().any(|it| it.error_code == ErrorCode::NOT_CONTROLLER.0);
             Ok((if other { ErrorCode::NOT_CONTROLLER.0 } else { 0 }, outcomes))
         };
-        let outcomes = exchange(core, &core.peers.controllers, LONG, &request, read).await?;
+        let outcomes = exchange(core, &core.peers.forwarded, LONG, &request, read).await?;
         // As on the controller's own node, return only once the topics are usable here.
-        let made = outcomes.iter().filter_map(|outcome| Some(outcome.result.as_ref().ok()?.id));
-        let made: Vec<_> = made.filter(|_| !call.validate_only).collect();
-        if let Some(replica) = core.quorum.replica.get().filter(|_| !made.is_empty()) {
-            replica
-                .until(|image| made.iter().all(|id| image.topics().get(*id).is_some()), SOON)
-                .await;
+        let is_there = |outcome: &&TopicOutcome| match &outcome.result {
+            Ok(_) => !call.validate_only,
+            // Another broker may have created it a moment ago.
+            Err(error) => error.kind == ErrorKind::TopicAlreadyExists && !call.validate_only,
+        };
+        let there: Vec<_> = outcomes.iter().filter(is_there).collect();
+        if let Some(replica) = core.quorum.replica.get().filter(|_| !there.is_empty()) {
+            let has = |image: &Image, outcome: &TopicOutcome| match &outcome.result {
+                Ok(made) => image.topics().get(made.id).is_some(),
+                Err(_) => image.topics().named(&outcome.name).is_some(),
+            };
+            replica.until(|image| there.iter().all(|it| has(image, it)), SOON).await;
             replica.waiting.settled().await;
         }
         Ok(outcomes)
@@ -384,7 +414,7 @@ impl RemoteCall for RestoreMetadata {
                 (code, message) => (0, Err(Rejection { message, ..rejection_of(code) })),
             })
         };
-        exchange(core, &core.peers.controllers, LONG, &*call.0, read).await
+        exchange(core, &core.peers.forwarded, LONG, &*call.0, read).await
     }
 }
 
@@ -400,7 +430,7 @@ impl Serve<ControllerCore> for Forward {
                 let response = frame.read::<EnvelopeResponse<'_>>()?;
                 Ok((response.error_code, response.response_data.unwrap_or_default().to_vec()))
             };
-            exchange(&core, &core.peers.controllers, LONG, &request, read).await
+            exchange(&core, &core.peers.forwarded, LONG, &request, read).await
         })
     }
 }
@@ -437,10 +467,21 @@ forwarded!(
 
 /// Delay before a request is retried.
 const AGAIN: Duration = Duration::from_millis(20);
-/// Timeouts for requests that the controller decides at once.
-pub(super) const SHORT: Timeouts =
-    Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
-/// Timeouts for clients' requests. Clients wait 30 s by default.
-const LONG: Timeouts = Timeouts { each: Duration::from_secs(20), all: Duration::from_secs(25) };
+/// The same while there is no leader. An election ends it early.
+const LEADERLESS_AGAIN: Duration = Duration::from_millis(250);
+/// Timeouts for a node's own requests, which the controller decides at once. Each may be repeated: it has an
+/// epoch that guards it, or only wastes a block of producer ids.
+pub(super) const SHORT: Timeouts = Timeouts {
+    each: Duration::from_secs(2),
+    all: Duration::from_secs(4),
+    replaced: Duration::ZERO,
+};
+/// Timeouts for clients' requests. Clients wait 30 s by default. A controller that hands over still responds
+/// to what it has committed, and a repetition would get an error such as TOPIC_ALREADY_EXISTS instead.
+const LONG: Timeouts = Timeouts {
+    each: Duration::from_secs(20),
+    all: Duration::from_secs(25),
+    replaced: Duration::from_secs(1),
+};
 /// How long to wait for a committed change to reach this node.
 const SOON: Duration = Duration::from_secs(2);

@@ -26,6 +26,13 @@ impl MetadataReplica {
         (leader != self.core.node.id).then(|| self.address_of(leader))?
     }
 
+    /// Resolves when a leader is known, other than the one and the epoch at the time of this call.
+    pub(crate) fn next_leader(&self) -> impl Future<Output = ()> {
+        let before = (self.epoch(), self.leader());
+        self.progress
+            .until(move || self.leader().is_some() && (self.epoch(), self.leader()) != before)
+    }
+
     /// The address of a controller.
     pub(crate) fn address_of(&self, controller: BrokerId) -> Option<Endpoint> {
         self.address_as_leader(controller).or_else(|| self.address_as_voter(controller))

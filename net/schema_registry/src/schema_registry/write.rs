@@ -171,8 +171,7 @@ impl Shell {
         let peers = &self.core.peers;
         let endpoint = peers.broker_endpoint(to);
         let endpoint = endpoint.ok_or_else(|| Failure::network("it has no listener"))?;
-        let frame =
-            peers.brokers.call(&endpoint, request, leader::TIMEOUT).await.map_err(unsent)?;
+        let frame = peers.writes.call(&endpoint, request, leader::TIMEOUT).await.map_err(unsent)?;
         let response: AppendSchemasResponse<'_> = frame.read().map_err(Failure::network)?;
         match (ErrorCode(response.error_code), response.error_message) {
             (ErrorCode::NONE, _) => Ok(()),

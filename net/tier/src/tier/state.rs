@@ -90,7 +90,7 @@ impl TierCore {
         let peers = &self.broker.peers;
         let endpoint =
             peers.broker_endpoint(to).ok_or_else(|| Failure::network("it has no listener"))?;
-        peers.brokers.call(&endpoint, request, REQUEST_TIMEOUT).await.map_err(Failure::network)
+        peers.writes.call(&endpoint, request, REQUEST_TIMEOUT).await.map_err(Failure::network)
     }
 }
 

@@ -180,7 +180,7 @@ impl<'a> Request<'a> {
         let endpoint = endpoint
             .ok_or_else(|| unavailable(format!("broker {broker} has no inter-broker listener")))?;
         let timeout = millis(self.core.node.config.share().write_timeout_ms) + MARGIN;
-        peers.brokers.call(&endpoint, request, timeout).await.map_err(unavailable)
+        peers.writes.call(&endpoint, request, timeout).await.map_err(unavailable)
     }
 }
 

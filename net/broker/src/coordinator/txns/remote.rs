@@ -20,7 +20,7 @@ use wire::schema::Message;
 use super::markers;
 use crate::calls::transactions::AddedToTxn;
 use crate::coordinator::CoordinatorCore;
-use crate::peer::{PeerError, PeerResponse};
+use crate::peer::{PeerError, PeerResponse, Peers};
 
 /// Sends WriteTxnMarkers to another broker. `None` if it does not respond; the coordinator then
 /// resends the markers to the partitions' current leaders.
@@ -40,7 +40,8 @@ pub(super) async fn write_markers(
         transaction_version: i8::try_from(marker.transaction_version).unwrap_or(i8::MAX),
     });
     let message = WriteTxnMarkersRequest { markers: markers.collect() };
-    let frame = send_request(core, BrokerId(request.broker), &message, MARKERS_MAX).await?;
+    let peers = &core.broker.peers.markers;
+    let frame = send_request(core, peers, BrokerId(request.broker), &message, MARKERS_MAX).await?;
     let response = read::<WriteTxnMarkersResponse<'_>>(&frame)?;
     Some(request.markers.iter().map(|marker| outcomes(marker, &response)).collect())
 }
@@ -83,7 +84,8 @@ pub async fn add_partitions(
         ..AddPartitionsToTxnRequest::default()
     };
     let unavailable = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let frame = send_request(core, broker, &message, ADD_MAX).await.ok_or(unavailable)?;
+    let peers = &core.broker.peers.txn_checks;
+    let frame = send_request(core, peers, broker, &message, ADD_MAX).await.ok_or(unavailable)?;
     let response = read::<AddPartitionsToTxnResponse<'_>>(&frame).ok_or(unavailable)?;
     if response.error_code != ErrorCode::NONE.0 {
         return Err(ErrorCode(response.error_code));
@@ -116,6 +118,7 @@ fn topics<'a, N: AsRef<str>, T>(
 
 async fn send_request<'q, Q: Message<'q>>(
     core: &CoordinatorCore,
+    peers: &Peers,
     broker: BrokerId,
     message: &Q,
     timeout: Duration,
@@ -124,7 +127,7 @@ async fn send_request<'q, Q: Message<'q>>(
         logging::debug!(broker = broker.0, "the broker has no inter-broker listener");
         return None;
     };
-    let frame = core.broker.peers.brokers.call(&endpoint, message, timeout).await;
+    let frame = peers.call(&endpoint, message, timeout).await;
     frame.inspect_err(log_failure).ok()
 }
 
