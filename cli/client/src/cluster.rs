@@ -328,7 +328,7 @@ impl Cluster {
             }
             if !retries.pause() {
                 if ErrorCode(code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                    let why = "the broker created no topic; see its auto.create.topics.enable";
+                    let why = "the broker created no topic; see its auto.create.topics.enable, and odradek status";
                     return Err(missing::topic(self, name).context(why));
                 }
                 let unready = format!("topic {name} has partitions without a leader");

@@ -1,15 +1,15 @@
 //! Metadata (3), v0–13: brokers, topics and leaders, from this core's metadata image.
 //!
 //! A missing topic is created if the client and `auto.create.topics.enable` allow it. The response
-//! then includes it, because the handler waits until every core knows the topic.
+//! includes it if the controller is quick. Otherwise the client retries, as it always must with Kafka.
 
 use std::sync::Arc;
 
 use cold::{BTreeMap, BTreeSet};
 use config::Config;
 use engine::ids::{BrokerId, TopicId};
-use replication::controller::create::{CreateTopics, NewTopic};
-use replication::controller::{ErrorKind, names};
+use replication::controller::create::NewTopic;
+use replication::controller::names;
 use replication::image::{Broker, Image, Partition, Topic};
 use wire::error_code::ErrorCode;
 use wire::msg::metadata::{
@@ -20,9 +20,10 @@ use wire::primitives::Uuid;
 
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
+use crate::calls::metadata::{CreateMissing, NotCreated};
 use crate::conn::reply::Reply;
+use crate::controller::link::ControllerLink;
 use crate::coordinator;
-use crate::error_codes::Coded;
 
 pub async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     // Versions 10 and 11 have a topic id field, but their response cannot hold a topic without a
@@ -152,7 +153,7 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         })
         .collect();
     let auto = request.allow_auto_topic_creation && cx.core.config().auto_create_topics_enable;
-    let (mut wanted, mut topics) = (Vec::new(), Vec::new());
+    let mut topics = Vec::new();
     for name in missing {
         let allowed = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER)
             || cx.allows(Operation::Create, ResourceKind::Topic, &name);
@@ -173,21 +174,15 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
     if topics.is_empty() {
         return rejected;
     }
-    wanted.extend(topics.iter().map(|topic| topic.name.clone()));
-    let change = CreateTopics { topics, validate_only: false };
-    match cx.change(change).await {
-        Ok(outcomes) => rejected.extend(outcomes.into_iter().filter_map(|outcome| {
-            match outcome.result {
-                Ok(_) => None,
-                // Another request created the topic first.
-                Err(error) if error.kind == ErrorKind::TopicAlreadyExists => None,
-                Err(error) => Some((outcome.name, error.code())),
-            }
-        })),
-        // LEADER_NOT_AVAILABLE makes the client retry.
-        Err(_) => {
-            rejected.extend(wanted.into_iter().map(|it| (it, ErrorCode::LEADER_NOT_AVAILABLE)))
-        }
+    let request = CreateMissing { topics, is_for_client: true };
+    for (name, why) in ControllerLink::of(&cx.core.controller).create_missing(request).await {
+        // The first two codes make the client retry.
+        let code = match why {
+            NotCreated::Pending => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            NotCreated::Failed(_) => ErrorCode::LEADER_NOT_AVAILABLE,
+            NotCreated::Rejected(failure) => failure.code,
+        };
+        rejected.insert(name, code);
     }
     rejected
 }

@@ -2,13 +2,11 @@
 //! partition.
 //!
 //! The first lookup creates `__consumer_offsets`, `__transaction_state` or `__share_group_state`.
-//! The response waits for that, whereas Kafka makes the client retry.
+//! The response waits for that if the controller is quick, whereas Kafka always makes the client retry.
 
 use std::sync::Arc;
 
 use engine::ids::PartitionId;
-use replication::controller::ErrorKind;
-use replication::controller::create::CreateTopics;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::msg::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -16,11 +14,13 @@ use wire::primitives::Uuid;
 
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
+use crate::calls::metadata::CreateMissing;
 use crate::conn::reply::Reply;
+use crate::controller::link::ControllerLink;
 use crate::coordinator::{
     CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, new_topic, partition_of, share_state,
 };
-use crate::error_codes::{Coded, Failure};
+use crate::error_codes::Failure;
 
 /// A coordinator's broker: id, host and port.
 type NodeAddress = (i32, String, i32);
@@ -155,26 +155,12 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
     }
     let topics =
         new_topic(topic, &cx.core.config(), &image, cx.core.broker.uptime()).into_iter().collect();
-    let outcomes = cx.change(CreateTopics { topics, validate_only: false }).await;
-    let unavailable = |code: ErrorCode, why: Option<&str>| {
-        let why = why.map_or_else(|| code.message().to_owned(), str::to_owned);
-        let message = format!("{topic} cannot be created: {why}");
-        Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, message)
-    };
-    match outcomes {
-        Err(failure) => return Err(unavailable(failure.code, failure.message.as_deref())),
-        Ok(outcomes) => {
-            for outcome in outcomes {
-                match outcome.result {
-                    // Another request created the topic first.
-                    Err(error) if error.kind == ErrorKind::TopicAlreadyExists => {}
-                    Err(error) => {
-                        return Err(unavailable(error.code(), error.message.as_deref()));
-                    }
-                    Ok(_) => {}
-                }
-            }
-        }
+    let request = CreateMissing { topics, is_for_client: true };
+    if let Some((_, why)) =
+        ControllerLink::of(&cx.core.controller).create_missing(request).await.pop()
+    {
+        let message = format!("{topic} cannot be created: {}", Failure::from(why));
+        return Err(Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, message));
     }
     Ok(cx.image())
 }

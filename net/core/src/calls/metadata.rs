@@ -3,7 +3,7 @@
 use engine::ids::{BrokerId, PartitionId};
 use replication::controller::acls::{self, AclCreated};
 use replication::controller::configs::AlterOutcome;
-use replication::controller::create::TopicOutcome;
+use replication::controller::create::{NewTopic, TopicOutcome};
 use replication::controller::create_partitions::GrowOutcome;
 use replication::controller::credentials::CredentialOutcome;
 use replication::controller::delete::{DeleteOutcome, TopicRef};
@@ -20,6 +20,8 @@ use replication::controller::{Rejection, TooLarge};
 use replication::quorum::QuorumDescription;
 use wire::error_code::ErrorCode;
 use wire::msg::restore_metadata::RestoreMetadataRequest;
+
+use super::Failure;
 
 /// The controller's result, or why the request had no effect.
 pub type Decided<T> = Result<T, ProposeError>;
@@ -116,6 +118,39 @@ pub struct Forward {
 
 /// The response to a forwarded request, header included.
 pub type Forwarded = Decided<Vec<u8>>;
+
+/// Topics that the broker creates by itself, because they are needed and its metadata lacks them.
+pub struct CreateMissing {
+    pub topics: Vec<NewTopic>,
+    /// Whether a client waits for the outcome. The call then returns soon, even if the controller does not
+    /// respond.
+    pub is_for_client: bool,
+}
+
+/// The topics of a [`CreateMissing`] that do not exist yet, by name.
+pub type StillMissing = Vec<(String, NotCreated)>;
+
+/// Why a topic does not exist yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NotCreated {
+    /// Its creation continues, or too many others are under way.
+    Pending,
+    /// The controller has not decided it.
+    Failed(Failure),
+    /// The controller has rejected it.
+    Rejected(Failure),
+}
+
+impl From<NotCreated> for Failure {
+    fn from(why: NotCreated) -> Self {
+        match why {
+            NotCreated::Pending => {
+                Self::new(ErrorCode::REQUEST_TIMED_OUT, "the controller has not responded yet")
+            }
+            NotCreated::Failed(failure) | NotCreated::Rejected(failure) => failure,
+        }
+    }
+}
 
 /// Topics to delete.
 pub struct DeleteTopics {

@@ -71,8 +71,8 @@ use self::logs::{
     DeleteRecords, DescribeLogDirs, FindEpochEnds, ListOffsets, ListProducers, ScrubPartitions,
 };
 use self::metadata::{
-    AllocateProducerIds, DeleteTopics, DescribeQuorum, ElectLeaders, Forward, ListReassignments,
-    RestoreMetadata, UnregisterBroker, UnregisterController,
+    AllocateProducerIds, CreateMissing, DeleteTopics, DescribeQuorum, ElectLeaders, Forward,
+    ListReassignments, RestoreMetadata, UnregisterBroker, UnregisterController,
 };
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
@@ -180,6 +180,7 @@ macro_rules! every_call {
                 GetQuorumFacts -> facts::QuorumView;
                 FindAges -> Vec<i64>;
                 CreateTopics -> metadata::TopicsCreated;
+                CreateMissing -> metadata::StillMissing;
                 DeleteTopics -> metadata::TopicsDeleted;
                 CreatePartitions -> metadata::PartitionsCreated;
                 AlterConfigs -> metadata::ConfigsAltered;

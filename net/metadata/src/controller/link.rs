@@ -17,7 +17,9 @@ use replication::controller::producer_ids::ProducerIdBlock;
 
 use super::ControllerCore;
 use crate::calls::Failure;
-use crate::calls::metadata::{AllocateProducerIds, Decided};
+use crate::calls::metadata::{
+    AllocateProducerIds, CreateMissing, Decided, NotCreated, StillMissing,
+};
 use crate::core::Floor;
 use crate::core::Serve;
 
@@ -60,6 +62,16 @@ impl<'a> ControllerLink<'a> {
         let broker = self.0.node.id;
         let epoch = self.0.image().brokers().get(broker).map_or(-1, |known| known.epoch);
         self.call(AllocateProducerIds { broker, epoch }).await
+    }
+
+    /// Creates topics that the metadata lacks, or joins their creation if it is under way. Returns those
+    /// that do not exist yet.
+    pub async fn create_missing(&self, request: CreateMissing) -> StillMissing {
+        let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+        self.0.call(CONTROLLER, request).await.unwrap_or_else(|error| {
+            let failed = NotCreated::Failed(Failure::from_error(&error));
+            names.into_iter().map(|name| (name, failed.clone())).collect()
+        })
     }
 
     /// Passes a client's request to the controller. A change returns once it is committed and every

@@ -24,6 +24,7 @@ mod incidents;
 mod initial_users;
 pub mod link;
 pub mod member;
+mod missing_topics;
 pub mod producer_ids;
 mod proposal;
 mod registration;

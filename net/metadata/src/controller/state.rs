@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use super::ActiveController;
+use super::missing_topics::MissingTopics;
 use super::producer_ids::ProducerIds;
 use crate::core::{Core, Floor, Role};
 use crate::peer::PeerCore;
@@ -17,6 +18,8 @@ pub struct ControllerCore {
     /// The active controller. Only core 0 has it, and only while this node leads the quorum.
     pub active: Role<ActiveController>,
     pub producer_ids: ProducerIds,
+    /// Only core 0 uses it.
+    pub(super) missing_topics: MissingTopics,
 }
 
 impl ControllerCore {
@@ -27,6 +30,7 @@ impl ControllerCore {
             quorum: Rc::clone(quorum),
             active: Role::default(),
             producer_ids: ProducerIds::default(),
+            missing_topics: MissingTopics::default(),
         })
     }
 }

@@ -109,6 +109,21 @@ impl Cluster {
         self.nodes[node].handle.as_ref().expect("the node runs")
     }
 
+    /// Stops all cores of a node for some time.
+    pub(crate) fn hang(&self, node: usize, time: Duration) {
+        (0..).take(CORES).for_each(|core| self.world.pause(self.machine(node), CoreId(core), time));
+    }
+
+    /// The value of a series among a node's metrics; 0 if there is none.
+    pub(crate) fn series(&self, node: usize, name: &str) -> u64 {
+        let report = self.handle(node).admin.call(true).expect("the node runs");
+        self.world.run_until(Duration::from_secs(60), || !report.is_empty());
+        let page = admin::Renderer::new(admin::Limits { topics: 0, lags: 0 }, 1)
+            .page(&report.try_recv().expect("a report"), admin::Form::Prometheus);
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.map_or(0, |it| it.parse::<f64>().expect("a number") as u64)
+    }
+
     /// Removes the metadata log of a node that does not run.
     pub(crate) fn lose_metadata_log(&self, node: usize) {
         let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
