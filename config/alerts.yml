@@ -118,6 +118,14 @@ groups:
         annotations:
           summary: "Groups on {{ $labels.instance }} use nearly all of their memory"
           description: "Delete unused groups, or raise odradek.group.memory.bytes."
+      - alert: OdradekBudgetFull
+        # The window bridges the pauses of a load, which reset the metric.
+        expr: max_over_time(odradek_budget_full_seconds[2m]) >= 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The memory budget {{ $labels.budget }} on {{ $labels.instance }} stays full"
+          description: "Requests that need it are slowed down or rejected. `odradek status` and the log of that node name its largest users and the remedy."
       - alert: OdradekUncleanable
         expr: odradek_partition_uncleanable > 0
         labels: {severity: warning}

@@ -19,6 +19,7 @@ mod fetch_watches;
 mod fetchers;
 mod fetches;
 mod followers;
+mod full_budget;
 mod full_disk;
 mod gathering;
 mod groups;

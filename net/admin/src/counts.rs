@@ -1,6 +1,7 @@
 //! What a node and its cores report about their health and metrics, as plain data.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::ids::Offset;
@@ -59,6 +60,18 @@ pub struct Counts {
     pub offsets: usize,
     /// The number of (group, topic) pairs left out of `committed` because of the limits.
     pub committed_omitted: usize,
+}
+
+/// One of the node's memory budgets, with the use of all cores together.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    pub name: &'static str,
+    /// `None` if each connection has a limit instead.
+    pub limit: Option<u64>,
+    pub used: u64,
+    pub waiting: u64,
+    pub waited: Duration,
+    pub full_for: Duration,
 }
 
 /// The partitions of `__consumer_offsets` whose groups are not served.

@@ -8,9 +8,9 @@ use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
 
 use super::families::{
-    BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, DiskMetrics,
-    IoMetrics, LagMetrics, NodeMetrics, OffsetsMetrics, PartitionMetrics, ProcessMetrics,
-    QuorumMetrics, TierMetrics, TopicMetrics,
+    BudgetLimitMetrics, BudgetMetrics, BuildMetrics, CertificateMetrics, ControllerMetrics,
+    CoordinatorMetrics, DiskMetrics, IoMetrics, LagMetrics, NodeMetrics, OffsetsMetrics,
+    PartitionMetrics, ProcessMetrics, QuorumMetrics, TierMetrics, TopicMetrics,
 };
 use super::text::{Form, Page, Row};
 use super::{Report, health};
@@ -86,6 +86,7 @@ fn page(
         errors.iter().map(|((api, error), snapshot)| (vec![*api, *error], snapshot)).collect();
     page.table(&errors);
     one(&mut page, all().map(|counts| &counts.net));
+    budgets(&mut page, report);
     one(&mut page, all().map(|counts| &counts.replication));
     let cores: Vec<_> = counts.iter().map(|(core, counts)| (core.to_string(), *counts)).collect();
     let by_core = || cores.iter().map(|(core, counts)| (vec![core.as_str()], *counts));
@@ -141,6 +142,26 @@ fn node(report: &Report) -> NodeMetrics {
     metrics.ready.set(i64::from(health::missing(report).is_empty()));
     metrics.caught_up.set(i64::from(health::missing_to_catch_up(report).is_empty()));
     metrics
+}
+
+fn budgets(page: &mut Page, report: &Report) {
+    let (mut limits, mut uses) = (Vec::new(), Vec::new());
+    for budget in &report.budgets {
+        if let Some(bytes) = budget.limit {
+            let limit = BudgetLimitMetrics::default();
+            limit.bytes.set(level(bytes));
+            limits.push((budget.name, limit.snapshot()));
+        }
+        let metrics = BudgetMetrics::default();
+        metrics.used_bytes.set(level(budget.used));
+        metrics.waiting_requests.set(level(budget.waiting));
+        metrics.waited.set(budget.waited);
+        metrics.full_seconds.set(level(budget.full_for.as_secs()));
+        uses.push((budget.name, metrics.snapshot()));
+    }
+    for rows in [limits, uses] {
+        page.table(&rows.iter().map(|(name, it)| (vec![*name], it)).collect::<Vec<_>>());
+    }
 }
 
 fn disks(page: &mut Page, report: &Report) {

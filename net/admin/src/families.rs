@@ -29,6 +29,23 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// The limit of one of the node's memory budgets.
+    pub(crate) BudgetLimitMetrics by [budget] {
+        bytes: Gauge "Limit of this memory budget for the whole node. A budget that limits each connection instead has no such series",
+    }
+}
+
+engine::metrics! {
+    /// The use of one of the node's memory budgets.
+    pub(crate) BudgetMetrics by [budget] {
+        used_bytes: Gauge "Memory of this budget that is held now",
+        waiting_requests: Gauge "Requests that wait for this budget now",
+        waited: Time "Time that requests have waited for this budget, summed over the requests",
+        full_seconds: Gauge "For how long requests have had to wait for this budget or were turned away, without a pause of a second; 0 if it is not full",
+    }
+}
+
+engine::metrics! {
     /// Replication between brokers.
     pub ReplicationMetrics {
         bytes_fetched: Counter "Bytes of batches fetched from leaders on other brokers",
@@ -319,6 +336,8 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Requests by API", ApiMetrics::DESCRIPTIONS),
     ("Errors by API and code", AnswerMetrics::DESCRIPTIONS),
     ("Connections and requests", NetMetrics::DESCRIPTIONS),
+    ("Limits of memory budgets", BudgetLimitMetrics::DESCRIPTIONS),
+    ("Use of memory budgets", BudgetMetrics::DESCRIPTIONS),
     ("Replication", ReplicationMetrics::DESCRIPTIONS),
     ("Cores", CoreMetrics::DESCRIPTIONS),
     ("Messages between cores", MeshMetrics::DESCRIPTIONS),

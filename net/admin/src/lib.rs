@@ -42,7 +42,7 @@ use engine::rt::InboxSender;
 use replication::image::Image;
 use replication::quorum::QuorumDescription;
 
-use self::counts::{CoreReport, Disk, Lag, Standing};
+use self::counts::{Budget, CoreReport, Disk, Lag, Standing};
 pub use self::digest::{Limits, Renderer};
 pub use self::families::reference;
 pub use self::guard::Certificate;
@@ -112,8 +112,9 @@ pub struct Report {
     /// The kernel interface that the cores use.
     pub backend: Option<engine::rt::real::Backend>,
     pub standing: Standing,
-    /// Only in a report with counters, like `lags`.
+    /// Only in a report with counters, like `budgets` and `lags`.
     pub disks: Vec<Disk>,
+    pub budgets: Vec<Budget>,
     /// The lags of the groups that this broker coordinates.
     pub lags: Vec<Lag>,
     /// The metrics that clients have pushed. Only in a report with counters.

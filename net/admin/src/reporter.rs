@@ -199,6 +199,7 @@ mod tests {
             backend: None,
             standing: Default::default(),
             disks: Vec::new(),
+            budgets: Vec::new(),
             lags: Vec::new(),
             pushed: Default::default(),
             registry: Default::default(),

@@ -107,6 +107,7 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         backend: None,
         standing: Default::default(),
         disks: Vec::new(),
+        budgets: Vec::new(),
         lags: Vec::new(),
         pushed: Default::default(),
         registry: Default::default(),

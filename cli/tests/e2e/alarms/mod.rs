@@ -1,5 +1,6 @@
 //! What nodes report by themselves, in health and in failure: probes, metrics, alerts and log lines.
 
+mod full_budget;
 mod full_disk;
 pub(crate) mod recording;
 

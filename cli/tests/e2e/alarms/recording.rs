@@ -123,9 +123,10 @@ fn promtool(arguments: &[&str], file: &Path) {
 fn the_saved_recordings_pass_and_fire_every_alert() {
     promtool(&["check", "config"], &config("prometheus.yml"));
     let mut tests = String::new();
-    for name in ["recorded/cluster.yml", "recorded/disk.yml", "recorded/tier.yml"] {
-        promtool(&["test", "rules"], &config(name));
-        tests += &fs::read_to_string(config(name)).expect("it is there");
+    for name in ["budget", "cluster", "disk", "tier"] {
+        let path = config(&format!("recorded/{name}.yml"));
+        promtool(&["test", "rules"], &path);
+        tests += &fs::read_to_string(path).expect("it is there");
     }
     for (_, alert) in rules().lines().filter_map(|line| line.split_once("- alert: ")) {
         assert!(tests.contains(&format!("\"{alert}\"")), "no recording fires {alert}");

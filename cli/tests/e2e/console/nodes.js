@@ -39,6 +39,8 @@ async function drainAndBalance({ page, open, api, shot, cli, assert, until }) {
 
   // At this throttle the drain cannot end before it is cancelled.
   await open("/nodes/3");
+  assert.equal(await page.locator("#budgets tbody tr").count(), 6);
+  assert.ok((await node()).budgets.rows.every((it) => it.name && it.remedy && !it.stays_full));
   await shot("node");
   await click("link", "Drain");
   await page.getByLabel("Throttle").fill("1KiB");

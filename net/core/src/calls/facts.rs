@@ -1,6 +1,7 @@
 //! The calls that collect a node's facts from its cores.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use cold::BTreeSet;
 use engine::ids::Offset;
@@ -15,6 +16,15 @@ pub struct GatherFacts {
     pub sections: i32,
     /// Empty for all.
     pub topics: Arc<BTreeSet<String>>,
+    pub taken: Arc<Taken>,
+}
+
+/// The bytes that all cores together have gathered for one response, by section.
+#[derive(Default)]
+pub struct Taken {
+    pub replicas: AtomicUsize,
+    pub groups: AtomicUsize,
+    pub clients: AtomicUsize,
 }
 
 /// One core's part of the facts, before ACLs are applied.

@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 use wire::msg::describe_facts::RegisteredNode;
 
-use super::Status;
 use super::nodes::{Node, Vote};
 use super::screen::{fullest, ms_until_any_full, traffic};
 use super::tier::{Totals, led};
 use super::warnings::{ms_until_full, percent_used, version};
+use super::{Status, budgets};
 use crate::survey::Survey;
 
 pub fn of(survey: &Survey, status: &Status) -> Value {
@@ -85,6 +85,7 @@ fn node(survey: &Survey, (node, registered): (&Node, &RegisteredNode)) -> Value 
         "disk_used_percent": facts.and_then(fullest).and_then(percent_used),
         "seconds_until_full": seconds(facts.and_then(ms_until_any_full)),
         "dirs": dirs.collect::<Value>(),
+        "budgets": facts.iter().flat_map(|it| &it.node.budgets).map(budgets::json).collect::<Value>(),
         "bytes_in_per_second": traffic.map(|it| it.0), "bytes_out_per_second": traffic.map(|it| it.1),
         "throttle_bytes_per_second": known(registered.throttle),
         "store": facts.and_then(|it| it.store.as_ref()),

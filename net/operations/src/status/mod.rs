@@ -1,8 +1,9 @@
 //! Whether a cluster is well, and what the next failure would break.
 //!
 //! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
-//! `placement`, `tier` and `warnings` each judge their part, and `screen` and `json` show the result.
+//! `placement`, `tier`, `budgets` and `warnings` each judge their part, and `screen` and `json` show the result.
 
+pub mod budgets;
 pub mod groups;
 pub mod json;
 pub mod nodes;
@@ -104,6 +105,7 @@ impl Status {
         problems.extend(of_partitions);
         problems.extend(placement::problems(survey));
         problems.extend(tier::problems(survey));
+        problems.extend(budgets::problems(survey));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));
         groups.retain(|it| it.records > 0 || it.unknown > 0);

@@ -1,5 +1,7 @@
 //! The verdict on made-up clusters.
 
+mod budgets;
+
 use engine::error::LogError;
 use wire::msg::describe_facts::{
     CertificateFacts, CommitFacts, DifferenceFacts, DirFacts, FollowerFacts, GroupFacts,

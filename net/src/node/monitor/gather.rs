@@ -21,7 +21,7 @@ use replication::incident::lacks_replica;
 
 use super::commits::Commits;
 use super::sample::Sampler;
-use super::{PARTITIONS_A_TURN, lag, within};
+use super::{PARTITIONS_A_TURN, budgets, lag, within};
 use crate::api::ApiCore;
 use crate::calls::counts::GatherCounts;
 use crate::coordinator::NoHost;
@@ -38,6 +38,7 @@ pub(crate) async fn serve_reports(
     admin_requests: Inbox<NodeRequest>,
     serving: Rc<Cell<bool>>,
 ) {
+    core.rt.spawn("full budgets", budgets::watch(Rc::<Core>::clone(&core))).detach();
     let lags = Rc::new(lag::Kept::new(&core));
     let sampler = Rc::new(Cell::new(Some(Sampler::new(&core))));
     while let Some(request) = admin_requests.recv().await {
@@ -61,6 +62,7 @@ pub(crate) async fn serve_reports(
         let reporting = async move {
             let mut report = report(&own, counts, serving).await;
             if counts {
+                report.budgets = budgets::counts(&own);
                 survey(&own, &mut report, &lags).await;
             }
             drop(response.try_send(report));
@@ -124,6 +126,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         backend: core.rt.backend(),
         standing: core.quorum.replica.get().map(|replica| replica.standing()).unwrap_or_default(),
         disks: Vec::new(),
+        budgets: Vec::new(),
         lags: Vec::new(),
         pushed: Default::default(),
         registry: core.registry.metrics(),

@@ -1,7 +1,8 @@
 //! The node's side of the admin port: gathers its reports, and loads its certificate. Also takes
-//! the samples of the node's history.
+//! the samples of the node's history, and logs the memory budgets that stay full.
 
 mod ages;
+mod budgets;
 mod commits;
 mod gather;
 mod lag;

@@ -3,6 +3,7 @@
 //! `load` assigns replicas to cores, `treemap` lays them out, and `map` draws them. `changes` previews
 //! a drain or a balance and starts it as a `job`, which `moves` shows.
 
+mod budgets;
 mod changes;
 mod job;
 pub(crate) mod list;

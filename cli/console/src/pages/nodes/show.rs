@@ -1,4 +1,4 @@
-//! One node: its disks, cores and replicas.
+//! One node: its disks, memory budgets, cores and replicas.
 
 use anyhow::Result;
 use maud::html;
@@ -6,6 +6,7 @@ use operations::status::screen::{ms_until_full, percent_used};
 use operations::survey::Facts;
 use wire::msg::describe_facts::{DirFacts, section};
 
+use super::budgets;
 use super::list::{Row, full_in, rows};
 use super::load::{self, Core};
 use super::map::{self, Area};
@@ -24,6 +25,7 @@ pub(crate) fn show(request: &Request<'_>, id: &str) -> Result<Response> {
     let mut page = summary(heading(&row), &row);
     if let Some(facts) = row.facts {
         page = tier::of_node(page, &snapshot, facts).table(request, disks(facts));
+        page = budgets::add(page, request, &facts.node.budgets);
     }
     let cores = load::cores(&snapshot, Some(id), None);
     if cores.iter().any(|it| !it.replicas.is_empty()) {

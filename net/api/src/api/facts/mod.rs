@@ -1,5 +1,6 @@
 //! What a core keeps for DescribeFacts between its requests: samples for rates, and denials.
 
+pub mod budgets;
 pub mod denials;
 pub mod meter;
 

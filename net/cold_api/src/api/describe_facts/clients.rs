@@ -11,7 +11,7 @@ use crate::conn::Conn;
 type Key = [String; 6];
 
 /// The clients of one core.
-pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<ClientFacts> {
+pub(super) async fn describe(core: &ApiCore, room: &mut Room<'_>) -> Vec<ClientFacts> {
     let open: Vec<_> = core.conns.open.borrow().iter().map(|(_, conn)| conn.clone()).collect();
     let mut clients = BTreeMap::new();
     for some in open.chunks(CONNECTIONS_A_TURN) {

@@ -19,7 +19,7 @@ use crate::peer;
 pub(super) async fn describe(
     viewer: &Viewer<'_>,
     wanted: &BTreeSet<String>,
-    room: &mut Room,
+    room: &mut Room<'_>,
 ) -> ClusterFacts {
     let (cx, image) = (viewer.cx, viewer.cx.image());
     let mut facts = ClusterFacts {

@@ -8,7 +8,7 @@ use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts};
 use super::{Room, number};
 use crate::api::ApiCore;
 
-pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<GroupFacts> {
+pub(super) async fn describe(core: &ApiCore, room: &mut Room<'_>) -> Vec<GroupFacts> {
     let mut groups = Vec::new();
     for host in core.coordinator.groups.all() {
         if host.check_serving().is_err() {
@@ -38,7 +38,7 @@ pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<GroupFacts>
 }
 
 /// A group's members and commits; `None` if they do not all fit, since a part would understate the lag.
-fn group(shard: &Shard, now: Now, name: &str, room: &mut Room) -> Option<GroupFacts> {
+fn group(shard: &Shard, now: Now, name: &str, room: &mut Room<'_>) -> Option<GroupFacts> {
     room.take(name.len()).then_some(())?;
     let (mut facts, mut owners) = (GroupFacts::default(), BTreeMap::new());
     let activity = shard.activity(now, name);

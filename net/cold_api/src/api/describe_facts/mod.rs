@@ -16,6 +16,7 @@ mod replicas;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cold::{BTreeMap, BTreeSet, Sort, join_all};
@@ -29,10 +30,10 @@ use wire::msg::describe_facts::{
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
-use super::facts::{PARTITIONS_A_TURN, denials, number, shortened};
+use super::facts::{PARTITIONS_A_TURN, budgets, denials, number, shortened};
 use super::{ApiCore, Cx};
 use crate::ColdApis;
-use crate::calls::facts::{CoreFacts, GatherFacts, GetQuorumFacts};
+use crate::calls::facts::{CoreFacts, GatherFacts, GetQuorumFacts, Taken};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::controller::link::CONTROLLER;
@@ -93,12 +94,13 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         cx.claim(elements + gathered).await;
     }
     if wants(section::CLUSTER) {
-        let mut room = Room::new(CLUSTER_BYTES_MAX);
+        let taken = AtomicUsize::default();
+        let mut room = Room::new(CLUSTER_BYTES_MAX, &taken);
         response.cluster = cluster::describe(&viewer, &topics, &mut room).await;
         response.is_partial |= room.is_exceeded;
     }
     if wants(section::NODE) {
-        response.node = node(&cx.core);
+        response.node = node(&cx.core, may_alter);
     }
     if wants(section::DIRS | section::REPLICAS) {
         response.store = cx.core.engine.tier().map(|tier| tier.config.place());
@@ -169,23 +171,24 @@ impl Viewer<'_> {
     }
 }
 
-/// The bytes that a section may still take.
-struct Room {
-    left: usize,
+/// One core's view of a section's size limit. The cores share the limit, so one of them may use all of it.
+struct Room<'a> {
+    limit: usize,
+    taken: &'a AtomicUsize,
     is_exceeded: bool,
 }
 
-impl Room {
-    fn new(bytes: usize) -> Self {
-        Self { left: bytes, is_exceeded: false }
+impl<'a> Room<'a> {
+    fn new(limit: usize, taken: &'a AtomicUsize) -> Self {
+        Self { limit, taken, is_exceeded: false }
     }
 
     /// Whether an element with this many bytes of text still fits.
     fn take(&mut self, text_bytes: usize) -> bool {
-        let left = self.left.checked_sub(ELEMENT_BYTES + text_bytes);
-        self.is_exceeded |= left.is_none();
-        self.left = left.unwrap_or(0);
-        left.is_some()
+        let bytes = ELEMENT_BYTES + text_bytes;
+        self.is_exceeded =
+            self.is_exceeded || self.taken.fetch_add(bytes, Ordering::Relaxed) + bytes > self.limit;
+        !self.is_exceeded
     }
 }
 
@@ -213,8 +216,10 @@ async fn gather(
     if sections & (section::DIRS | section::REPLICAS | section::GROUPS | section::CLIENTS) == 0 {
         return Vec::new();
     }
+    let taken = Arc::<Taken>::default();
     let calls = cx.core.mesh.cores().map(|core| {
-        let call = cx.call(core, GatherFacts { sections, topics: Arc::clone(topics) });
+        let (topics, taken) = (Arc::clone(topics), Arc::clone(&taken));
+        let call = cx.call(core, GatherFacts { sections, topics, taken });
         async move { by(cx, until, call).await?.ok() }
     });
     join_all(calls.collect::<Vec<_>>()).await
@@ -297,7 +302,7 @@ fn add_tier_problem(problem: Option<&str>, response: &mut DescribeFactsResponse)
     }
 }
 
-fn node(core: &ApiCore) -> NodeFacts {
+fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
     let (config, roles) = (core.config(), core.node.config.roles());
     let certificates = core.node.certificate_expiries().into_iter().map(|(listener, seconds)| {
         CertificateFacts { listener, expires_ms: seconds.saturating_mul(1000) }
@@ -307,6 +312,7 @@ fn node(core: &ApiCore) -> NodeFacts {
         reason: reason.to_owned(),
     });
     let replay_cache_failure = core.node.kerberos().find_map(|it| it.replay_cache_failure());
+    let states = core.node.resources.budgets.states();
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: core.node.cluster_id.clone(),
@@ -323,6 +329,7 @@ fn node(core: &ApiCore) -> NodeFacts {
         replay_cache_failure: replay_cache_failure.map(str::to_owned),
         listener_rejecting_users: config.listener_rejecting_users().map(str::to_owned),
         listener_admitting_users: config.listener_admitting_users().map(str::to_owned),
+        budgets: states.iter().map(|state| budgets::describe(state, may_alter)).collect(),
     }
 }
 
@@ -335,7 +342,7 @@ fn default_min_isr(core: &ApiCore) -> i32 {
 impl Serve<ApiCore, ColdApis> for GatherFacts {
     fn serve(
         core: Rc<ApiCore>,
-        Self { sections, topics }: Self,
+        Self { sections, topics, taken }: Self,
     ) -> impl Future<Output = Box<CoreFacts>> + 'static {
         cold::boxed(async move {
             let mut facts = Box::new(CoreFacts::default());
@@ -343,7 +350,7 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
                 facts.dirs = replicas::dirs(&core).await;
             }
             if sections & section::REPLICAS != 0 {
-                let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
+                let mut room = Room::new(REPLICA_BYTES_MAX, &taken.replicas);
                 facts.replicas = replicas::describe(&core, &topics, &mut room).await;
                 facts.is_partial |= room.is_exceeded;
                 facts.kept = core.tier.kept();
@@ -356,12 +363,12 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
                 facts.backup_failure = tier.backup_failure().map(replicas::short);
             }
             if sections & section::GROUPS != 0 {
-                let mut room = Room::new(GROUP_BYTES_MAX / core.cores());
+                let mut room = Room::new(GROUP_BYTES_MAX, &taken.groups);
                 facts.groups = groups::describe(&core, &mut room).await;
                 facts.is_partial |= room.is_exceeded;
             }
             if sections & section::CLIENTS != 0 {
-                let mut room = Room::new(CLIENT_BYTES_MAX / core.cores());
+                let mut room = Room::new(CLIENT_BYTES_MAX, &taken.clients);
                 facts.clients = clients::describe(&core, &mut room).await;
                 facts.denials = core.denials.describe();
                 facts.is_partial |= room.is_exceeded;
@@ -374,11 +381,11 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
 /// These texts are added after the size of their section is checked.
 const TIER_PROBLEMS_MAX: usize = 1_000;
 /// The size limits of the sections: about 350 000 partitions, 300 000 replicas and 100 000 committed
-/// offsets. The cores have equal shares of the last two.
+/// offsets.
 const CLUSTER_BYTES_MAX: usize = 48 << 20;
 const REPLICA_BYTES_MAX: usize = 48 << 20;
 const GROUP_BYTES_MAX: usize = 16 << 20;
-/// About 10 000 clients, of which the cores have equal shares.
+/// About 10 000 clients.
 const CLIENT_BYTES_MAX: usize = 2 << 20;
 /// What an element of a list counts for, besides its text. None is larger on the wire.
 const ELEMENT_BYTES: usize = 128;
@@ -424,9 +431,18 @@ mod tests {
 
     #[test]
     fn nothing_fits_after_the_first_element_that_does_not() {
-        let mut room = Room::new(3 * ELEMENT_BYTES);
+        let taken = AtomicUsize::default();
+        let mut room = Room::new(3 * ELEMENT_BYTES, &taken);
         assert!(room.take(10) && !room.is_exceeded);
         assert!(!room.take(ELEMENT_BYTES) && room.is_exceeded);
         assert!(!room.take(0));
+    }
+
+    #[test]
+    fn one_core_may_take_what_the_others_leave() {
+        let taken = AtomicUsize::default();
+        let mut rooms = [(); 64].map(|()| Room::new(100 * ELEMENT_BYTES, &taken));
+        assert!((0..99).all(|_| rooms[0].take(0)));
+        assert_eq!([rooms[1].take(0), rooms[2].take(0)], [true, false]);
     }
 }

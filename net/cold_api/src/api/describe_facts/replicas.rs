@@ -52,7 +52,7 @@ pub(super) async fn dirs(core: &ApiCore) -> Vec<DirFacts> {
 pub(super) async fn describe(
     core: &ApiCore,
     wanted: &BTreeSet<String>,
-    room: &mut Room,
+    room: &mut Room<'_>,
 ) -> Vec<ReplicaFacts> {
     let (image, mut replicas) = (core.image(), Vec::new());
     let all = core.partitions.select(|_, it| Some(it.clone()));
