@@ -1,5 +1,6 @@
 //! The command line, shared by `odradek perf` and the standalone `odradek-perf`.
 
+mod overload;
 mod scale;
 
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use security::client::Options;
 
+pub use self::overload::OverloadArgs;
 pub use self::scale::ScaleArgs;
 use crate::access::Access;
 use crate::catch_up;
@@ -51,6 +53,8 @@ pub enum Command {
     Quorum(PartitionsArgs),
     /// Measure how fast a restarted broker catches up, and the latency of other clients meanwhile.
     CatchUp(CatchUpArgs),
+    /// Offer three brokers more than they can serve, and check that they only slow down.
+    Overload(OverloadArgs),
     /// Measure how many new connections brokers accept per second, including any TLS and SASL.
     Connect(ConnectArgs),
     /// Measure the limits of the disk, the loopback interface and memory.
@@ -304,6 +308,7 @@ pub fn execute(command: Command) -> Result<()> {
         Command::Table(args) => print_table(&args),
         Command::Saturate(args) => saturate(&args),
         Command::Scale(args) => scale::run(&args),
+        Command::Overload(args) => overload::run(&args),
         Command::Partitions(args) => {
             print!("{}", partitions::measure(&args.brokers.options(1, false)?, &args.count)?);
             Ok(())
@@ -567,7 +572,7 @@ impl BrokerArgs {
             rounds: self.rounds.unwrap_or(ROUNDS).max(1),
             threads,
             progress,
-            places: Places { home, odradek, tls },
+            places: Places { home, odradek, tls, limit: None },
             access,
             limits: Vec::new(),
         })

@@ -33,6 +33,7 @@ mod load;
 mod machine;
 mod measure;
 mod open_files;
+mod overload;
 mod page_cache;
 mod partitions;
 mod progress;

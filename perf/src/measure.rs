@@ -74,7 +74,7 @@ impl Recorder {
         Self { window, current: Interval::empty(load, i64::MIN), sender }
     }
 
-    /// Switches to another measurement window. Neither the old nor the new one may have started.
+    /// Switches to another measurement window. If either has started, their starts must be equal.
     pub(crate) fn set_window(&mut self, window: Window) {
         self.window = window;
     }

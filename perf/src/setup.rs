@@ -22,6 +22,7 @@ use crate::control::{Bounds, Control, TopicView};
 use crate::link::Link;
 use crate::load::client::{Client, ClientPlan, Producer};
 use crate::load::fetch::{Fetch, FetchPlan, Group, Place, Slot};
+use crate::load::flood::{Flood, Steering};
 use crate::load::member::Settling;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
 use crate::load::session::Session;
@@ -43,6 +44,9 @@ pub(crate) struct Setup<'a> {
     /// The consumer groups that must become stable before anything is measured.
     pub(crate) settling: Settling,
 }
+
+/// Builds one thread's part of a raw load from its senders, its index and the number of parts.
+type BuildRaw<'a> = dyn Fn(Arc<RawPlan>, Vec<Sender>, (usize, usize)) -> Box<dyn Load> + 'a;
 
 impl Setup<'_> {
     /// For each thread, the producers that fill the topic before the measured loads start.
@@ -90,12 +94,38 @@ impl Setup<'_> {
         (0..self.threads).map(|_| Vec::new()).collect()
     }
 
+    /// For each thread, its part of a raw load whose pace comes from `steering`.
+    pub(crate) fn flood(
+        &mut self,
+        spec: &Produce,
+        steering: &Arc<Steering>,
+    ) -> Result<Vec<Vec<Part>>> {
+        let mut threads = self.threads_of_parts();
+        self.raw_as(0, spec, None, &mut threads, &|plan, senders, _| {
+            Box::new(Flood::new(plan, senders, spec.connections as usize, steering.clone()))
+        })?;
+        Ok(threads)
+    }
+
     fn raw(
         &mut self,
         number: usize,
         spec: &Produce,
         limit: Option<u64>,
         threads: &mut [Vec<Part>],
+    ) -> Result<()> {
+        self.raw_as(number, spec, limit, threads, &|plan, senders, share| {
+            Box::new(RawProduce::new(plan, senders, share))
+        })
+    }
+
+    fn raw_as(
+        &mut self,
+        number: usize,
+        spec: &Produce,
+        limit: Option<u64>,
+        threads: &mut [Vec<Part>],
+        build: &BuildRaw<'_>,
     ) -> Result<()> {
         let version = self.control.versions().of::<ProduceRequest<'_>>()?;
         let schema_id = match spec.framed {
@@ -147,8 +177,7 @@ impl Setup<'_> {
                     identity,
                 });
             }
-            let load = RawProduce::new(plan.clone(), senders, (thread, parts));
-            into.push(Part { number, load: Box::new(load), links });
+            into.push(Part { number, load: build(plan.clone(), senders, (thread, parts)), links });
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod kafka;
+mod memory;
 mod node;
 mod secured;
 mod store;
@@ -16,10 +17,12 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
 use self::cleanup::Scratch;
+pub(crate) use self::memory::MemoryLimit;
 pub(crate) use self::node::{CLUSTER, CONTROLLER_ID};
 use self::node::{Node, Role};
 pub(crate) use self::tls::Tls;
 use crate::access::Access;
+use crate::cost::Sample;
 
 /// A broker to start: `odradek`, `kafka`, `kafka@RELEASE`, or `NAME=PROGRAM` for another Odradek
 /// binary, with settings after a colon: `kafka:flush.messages=1,num.io.threads=4`.
@@ -51,6 +54,8 @@ pub(crate) struct Places {
     pub(crate) odradek: Option<PathBuf>,
     /// The certificate, if the brokers use TLS.
     pub(crate) tls: Option<Tls>,
+    /// If set, each node runs in a control group of its own.
+    pub(crate) limit: Option<MemoryLimit>,
 }
 
 impl Places {
@@ -227,6 +232,18 @@ impl Broker {
     /// Sends a signal to one node and waits for it to exit. Controllers have the lowest indexes.
     pub(crate) fn end_node(&self, place: usize, signal: Signal) -> Result<()> {
         self.nodes[place].end(signal)
+    }
+
+    /// Sends a signal to one node, and does not wait.
+    pub(crate) fn signal_node(&self, place: usize, signal: Signal) -> Result<()> {
+        self.nodes[place].signal(signal)
+    }
+
+    /// The peak resident memory of each node; `None` for one that has ended.
+    pub(crate) fn peak_memory(&self) -> Vec<Option<u64>> {
+        // A process that has ended stays in /proc until it is waited for, without any memory.
+        let peak = |node: &Node| Some(Sample::of(node.pid()).ok()?.rss_peak).filter(|it| *it > 0);
+        self.nodes.iter().map(peak).collect()
     }
 
     /// Starts one node again, and does not wait for it.

@@ -288,6 +288,9 @@ pub struct Consume {
     /// The read rate limit in bytes per second on each connection; 0 for no limit.
     #[serde(default)]
     pub throttle: Bytes,
+    /// The time over which the first fetches are spread, so that long polls do not end together.
+    #[serde(default)]
+    pub stagger: Span,
 }
 
 impl Workload {

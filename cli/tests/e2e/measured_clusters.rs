@@ -59,6 +59,39 @@ fn three_brokers_are_measured() {
     assert!(row.contains("100 %"), "{row}");
 }
 
+/// Runs a small overload, and expects these rows. Beside other tests it may miss its goals.
+fn overload(cases: &str, rows: &[&str]) {
+    let home = home();
+    let mut command = Command::new(binary());
+    let line = "perf overload --start odradek --rounds 1 --cores 2 --connections 6 --depth 4 \
+                --consumers 6 --partitions 12 --warmup 500ms --duration 400ms --quiet";
+    command.args(line.split(' ')).args(["--case", cases, "--data"]).arg(home.path());
+    let finished = process::run(command, b"", Duration::from_secs(180));
+    let table = finished.out + &finished.err;
+    for row in rows {
+        assert!(table.contains(row), "{row} is missing in:\n{table}");
+    }
+    assert!(!table.contains("round 1:"), "no request and no measurement may fail:\n{table}");
+    assert_eq!(std::fs::read_dir(home.path()).expect("it exists").count(), 0, "data is left");
+}
+
+#[test]
+fn an_overload_is_measured() {
+    match std::env::var_os("ODRADEK_SLOW") {
+        None => overload("idle", &["beside waiting consumers"]),
+        Some(_) => overload(
+            "rate,pause,idle,memory",
+            &[
+                "10 × offered",
+                "offset commit",
+                "pause of 6 s",
+                "waiting consumers",
+                "peak resident",
+            ],
+        ),
+    }
+}
+
 #[test]
 fn the_cost_of_a_request_is_counted_on_two_cores() {
     let home = home();

@@ -117,7 +117,12 @@ impl ScaleArgs {
         std::fs::create_dir_all(&self.data).with_context(|| self.data.display().to_string())?;
         Ok(ScaleOptions {
             spec: self.start.clone(),
-            places: Places { home: std::fs::canonicalize(&self.data)?, odradek, tls: None },
+            places: Places {
+                home: std::fs::canonicalize(&self.data)?,
+                odradek,
+                tls: None,
+                limit: None,
+            },
             cpus,
             threads: self.threads.map(usize::from),
             rests_disk: !self.quick,

@@ -70,7 +70,7 @@ pub(crate) struct Slot {
 pub(crate) struct Fetch {
     plan: Arc<FetchPlan>,
     slots: Vec<Slot>,
-    /// For throttled readers: the fetches that are paused, ordered by when they resume.
+    /// For throttled or staggered readers: the fetches that are paused, ordered by when they resume.
     resting: VecDeque<(u64, usize)>,
     /// The number of responses so far, and the results of those that were checked.
     responses: u64,
@@ -180,8 +180,12 @@ impl Fetch {
 
 impl Load for Fetch {
     fn begin(&mut self, cx: &mut Cx<'_>, now: u64) {
-        for number in 0..self.slots.len() {
-            self.send(cx, number, now);
+        let (stagger, count) = (self.plan.spec.stagger.ns(), self.slots.len());
+        for number in 0..count {
+            match stagger / count as u64 * number as u64 {
+                0 => self.send(cx, number, now),
+                delay => self.resting.push_back((now + delay, number)),
+            }
         }
     }
 

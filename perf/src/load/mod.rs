@@ -3,7 +3,7 @@
 //! ```text
 //! worker (a thread): epoll ── links ─ responses ┐
 //!                      │                        ▼
-//!                      └── due times ──▶ a Load: produce | client | java | fetch | member | queue | transact ── requests ─▶ links
+//!                      └── due times ──▶ a Load: produce | flood | client | java | fetch | member | queue | transact ── requests ─▶ links
 //! ```
 //!
 //! A load never blocks and never reads the clock itself: the worker passes it the time.
@@ -11,6 +11,7 @@
 pub(crate) mod arrivals;
 pub(crate) mod client;
 pub(crate) mod fetch;
+pub(crate) mod flood;
 pub(crate) mod java;
 pub(crate) mod member;
 pub(crate) mod produce;

@@ -85,7 +85,7 @@ impl RawProduce {
     }
 
     /// Sends the connection's next request.
-    fn send(&mut self, cx: &mut Cx<'_>, number: usize, intended_ns: u64) {
+    pub(super) fn send(&mut self, cx: &mut Cx<'_>, number: usize, intended_ns: u64) {
         let plan = &self.plan;
         let sender = &mut self.senders[number];
         let slot = sender.next;

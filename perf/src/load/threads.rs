@@ -48,7 +48,7 @@ impl Threads {
         window
     }
 
-    /// Moves the window, which must not have started yet. The threads notice within
+    /// Moves the window. Once it has started, only its end may move. The threads notice within
     /// [`worker::TURN_NS`](super::worker::TURN_NS).
     pub(crate) fn set_window(&self, window: Window) {
         self.start.set_window(window);

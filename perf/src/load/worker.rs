@@ -28,7 +28,7 @@ pub(crate) struct Start {
     pub(crate) clock: Clock,
     /// Threads wait here twice: until all are ready, and until the window is set.
     pub(crate) barrier: Barrier,
-    /// The measurement window. It may be moved until it starts.
+    /// The measurement window. Its start may be moved until it has come.
     pub(crate) window: Mutex<Window>,
     pub(crate) shared: Shared,
 }

@@ -72,9 +72,14 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let mut registry = lock(&REGISTRY);
-        let _ = fs::remove_dir_all(&self.0);
+        remove(&self.0);
         registry.directories.retain(|path| *path != self.0);
     }
+}
+
+fn remove(directory: &Path) {
+    // The files of a control group cannot be removed, and go with their directory.
+    let _ = fs::remove_dir(directory).or_else(|_| fs::remove_dir_all(directory));
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -131,9 +136,7 @@ fn clean_up_and_exit(signal: libc::c_int) -> ! {
     let processes: Vec<_> = registry.processes.iter().filter_map(Weak::upgrade).collect();
     let mut children: Vec<_> = processes.iter().map(|process| lock(process)).collect();
     children.iter_mut().for_each(|child| kill(child));
-    for directory in &registry.directories {
-        let _ = fs::remove_dir_all(directory);
-    }
+    registry.directories.iter().for_each(|directory| remove(directory));
     // A shell stops its script only if the program died of the signal.
     // SAFETY: restores the default action and raises the signal; no memory is involved.
     unsafe {

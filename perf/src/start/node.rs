@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::cleanup::Process;
+use super::memory::Group;
 use super::{Places, Program, StartSpec, free_address, kafka};
 use crate::access::Access;
 use crate::control::Control;
@@ -18,6 +19,8 @@ use crate::control::Control;
 #[derive(Debug)]
 pub(super) struct Node {
     process: Process,
+    /// Its control group. This follows `process`, because only an empty group can be removed.
+    group: Option<Group>,
     /// The program, and the settings of this node.
     spec: StartSpec,
     pub(super) address: String,
@@ -76,13 +79,15 @@ impl Node {
             Role::Voter(place, _) => home.join(format!("controller-{place}")),
         };
         fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
-        let process = launch(&role, &spec, &home, &address, places)?;
-        Ok(Self { process, spec, address, home, role })
+        let group = places.limit.as_ref().map(|limit| limit.group(&address)).transpose()?;
+        let process = launch(&role, &spec, &home, &address, places, group.as_ref())?;
+        Ok(Self { process, group, spec, address, home, role })
     }
 
     /// Restarts a stopped node on the same data and port.
     pub(super) fn start_again(&mut self, places: &Places) -> Result<()> {
-        self.process = launch(&self.role, &self.spec, &self.home, &self.address, places)?;
+        let group = self.group.as_ref();
+        self.process = launch(&self.role, &self.spec, &self.home, &self.address, places, group)?;
         Ok(())
     }
 
@@ -130,15 +135,20 @@ impl Node {
         }
     }
 
-    /// Sends a signal and waits for the process to exit.
-    pub(super) fn end(&self, signal: Signal) -> Result<()> {
+    /// Sends a signal, unless the process has ended.
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         let mut child = self.process.child();
         // Once the child has been waited for, its id may be another process's.
         if child.try_wait()?.is_none() {
             let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
             kill_process(pid.context("the started process has no valid process id")?, signal)?;
         }
-        drop(child);
+        Ok(())
+    }
+
+    /// Sends a signal and waits for the process to exit.
+    pub(super) fn end(&self, signal: Signal) -> Result<()> {
+        self.signal(signal)?;
         let requested = Instant::now();
         while self.process.child().try_wait()?.is_none() {
             if requested.elapsed() > STOP_LIMIT {
@@ -162,6 +172,7 @@ fn launch(
     home: &Path,
     address: &str,
     places: &Places,
+    group: Option<&Group>,
 ) -> Result<Process> {
     let log = File::options().append(true).create(true).open(home.join("log"))?;
     let protocol = places.protocol();
@@ -195,6 +206,9 @@ fn launch(
             command
         }
     };
+    if let Some(group) = group {
+        command = group.around(&command);
+    }
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     Process::spawn(&mut command).with_context(|| format!("{:?}", command.get_program()))
 }

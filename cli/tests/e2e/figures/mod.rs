@@ -4,13 +4,14 @@
 //! itself, so they run only if `ODRADEK_FIGURES` is set, as `.ci/long` does:
 //!
 //! ```sh
-//! .ci/long restart upgrade grow share
+//! .ci/long restart upgrade grow share overload
 //! ```
 
 mod application;
 mod grow;
 mod history;
 mod librdkafka;
+mod paused;
 mod rolling;
 mod share;
 
