@@ -144,6 +144,7 @@ fn with_defaults(
     if has(Case::Idle) {
         trial.idle(warmup)?;
     }
+    say("removing the data");
     Ok(())
 }
 
@@ -170,6 +171,7 @@ fn with_little_memory(
     if let Some(peak) = peaks.into_iter().flatten().max() {
         round.set(Figure::PeakMemory, peak as f64);
     }
+    say("removing the data");
     outcome
 }
 

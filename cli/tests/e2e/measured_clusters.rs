@@ -78,7 +78,7 @@ fn overload(cases: &str, rows: &[&str]) {
 #[test]
 fn an_overload_is_measured() {
     match std::env::var_os("ODRADEK_SLOW") {
-        None => overload("idle", &["beside waiting consumers"]),
+        None => overload("memory", &["nodes that were killed", "peak resident"]),
         Some(_) => overload(
             "rate,pause,idle,memory",
             &[

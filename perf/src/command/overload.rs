@@ -95,6 +95,6 @@ pub(super) fn run(args: &OverloadArgs) -> Result<()> {
         print!("{}", table(&columns));
     }
     let faults: usize = columns.iter().map(Column::faults).sum();
-    ensure!(faults == 0, "{faults} goals were missed or could not be measured, see above");
+    ensure!(faults == 0, "missed goals and failed measurements: {faults}, see above");
     Ok(())
 }

@@ -109,7 +109,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Times light writes, first alone and then beside consumers that wait on another topic.
+    /// Times light writes, alone and beside consumers that wait on another topic.
     pub(super) fn idle(&mut self, warmup: Duration) -> Result<()> {
         (self.say)("writes without consumers");
         let quiet = self.create("quiet", 3 * QUIET_PARTITIONS)?;
@@ -117,7 +117,7 @@ impl<'a> Trial<'a> {
         let writers = self.producers(&written, 3, BATCH)?;
         writers.set_pace(Some(LIGHT_RATE), usize::MAX);
         writers.run_for(warmup);
-        let alone = step(self.plan, &writers, Some(LIGHT_RATE), usize::MAX);
+        let before = step(self.plan, &writers, Some(LIGHT_RATE), usize::MAX);
         (self.say)("writes beside waiting consumers");
         let (defaults, connections) = (Consume::default(), self.plan.consumers);
         // Half of the time for the first fetches, and half for their sessions.
@@ -132,14 +132,19 @@ impl<'a> Trial<'a> {
         let polled = consumers.end(DRAIN)?;
         self.round.set(Figure::Polls, polled.rate);
         self.count_failures(polled);
+        (self.say)("writes without consumers again");
+        let after = step(self.plan, &writers, Some(LIGHT_RATE), usize::MAX);
         let (acks, ended) = writers.end(DRAIN)?;
         self.count_failures(ended);
         let latency = |period, quantile| {
             acks.latency(period, quantile).context("none of the light writes was acknowledged")
         };
-        self.round.set(Figure::WriteAlone, latency(&alone, 0.5)?);
-        self.round.set(Figure::WriteBeside, latency(&beside, 0.5)? / latency(&alone, 0.5)?);
-        self.round.set(Figure::TailBeside, latency(&beside, 0.99)? / latency(&alone, 0.99)?);
+        // A disk that is still busy with an earlier case must not make the consumers look cheap.
+        let alone =
+            |quantile| anyhow::Ok(latency(&before, quantile)?.min(latency(&after, quantile)?));
+        self.round.set(Figure::WriteAlone, alone(0.5)?);
+        self.round.set(Figure::WriteBeside, latency(&beside, 0.5)? / alone(0.5)?);
+        self.round.set(Figure::TailBeside, latency(&beside, 0.99)? / alone(0.99)?);
         Ok(())
     }
 

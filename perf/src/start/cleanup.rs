@@ -79,8 +79,30 @@ impl Drop for Scratch {
 
 fn remove(directory: &Path) {
     // The files of a control group cannot be removed, and go with their directory.
-    let _ = fs::remove_dir(directory).or_else(|_| fs::remove_dir_all(directory));
+    if fs::remove_dir(directory).is_ok() {
+        return;
+    }
+    // A file system that discards freed blocks waits for the disk in each removal. One after the
+    // other, a cluster's partitions can take minutes. They lie in NODE/data/PARTITION.
+    let partitions = (0..3).fold(vec![directory.to_owned()], |level, _| subdirectories(&level));
+    thread::scope(|scope| {
+        for share in partitions.chunks(partitions.len().div_ceil(REMOVERS).max(1)) {
+            let remove = move || share.iter().for_each(|path| drop(fs::remove_dir_all(path)));
+            let _ = thread::Builder::new().spawn_scoped(scope, remove);
+        }
+    });
+    let _ = fs::remove_dir_all(directory);
 }
+
+/// Symbolic links are not followed.
+fn subdirectories(parents: &[PathBuf]) -> Vec<PathBuf> {
+    let entries = parents.iter().flat_map(fs::read_dir).flatten().flatten();
+    let directories = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+    directories.map(|entry| entry.path()).collect()
+}
+
+/// The threads that remove one directory.
+const REMOVERS: usize = 32;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -157,5 +179,19 @@ mod tests {
         drop(Scratch::create(&new).expect("it is new"));
         assert!(Scratch::create(folder.path()).is_err());
         assert!(folder.path().exists() && !new.exists());
+    }
+
+    #[test]
+    fn partitions_are_removed_and_what_a_link_names_is_not() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (home, other) = (folder.path().join("home"), folder.path().join("other"));
+        let scratch = Scratch::create(&home).expect("it is new");
+        for path in [home.join("broker/data/topic-0"), other.join("data/topic-0")] {
+            fs::create_dir_all(&path).expect("a folder");
+            fs::write(path.join("log"), "").expect("a file");
+        }
+        std::os::unix::fs::symlink(&other, home.join("link")).expect("a link");
+        drop(scratch);
+        assert!(!home.exists() && other.join("data/topic-0/log").exists());
     }
 }
