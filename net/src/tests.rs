@@ -2,6 +2,7 @@
 
 mod acls;
 mod balance;
+mod budget_reports;
 mod budgets;
 mod calls;
 mod configs;
@@ -19,7 +20,6 @@ mod fetch_watches;
 mod fetchers;
 mod fetches;
 mod followers;
-mod full_budget;
 mod full_budgets;
 mod full_disk;
 mod gathering;
