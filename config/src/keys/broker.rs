@@ -326,8 +326,9 @@ keys! {
         "fetch.max.bytes" fetch_max_bytes: IntBytes = 57_671_680, min(1_024), fixed,
             "Maximum bytes in one fetch response, regardless of what the client requests. A \
              response is also limited to `odradek.fetch.pinned.bytes` divided by twice the number \
-             of cores, and to less while that memory is short: up to 24 MiB with one core. This \
-             limit applies even if the client's `fetch.min.bytes` is larger.";
+             of cores: 24 MiB with one core, and no less than 4 MiB with the default memory and \
+             many cores. It is smaller while that memory is short. This limit applies even if the \
+             client's `fetch.min.bytes` is larger.";
         "max.incremental.fetch.session.cache.slots" max_incremental_fetch_session_cache_slots: Count = 1_000,
             min(0), fixed,
             "Maximum number of fetch sessions across all cores. A client that gets no session \

@@ -21,6 +21,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         pinned_to = config::cpus::list(cpus),
         cache_bytes_per_core = memory.cache,
         request_bytes = config.node_memory().requests,
+        request_bytes_per_core = config.node_memory().requests / cores as u64,
         kernel = kernel(),
         "starting"
     );
