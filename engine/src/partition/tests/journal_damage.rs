@@ -22,8 +22,8 @@ use crate::log::FileKind;
 use crate::log::dir::{DirContents, LogDir};
 use crate::log::journal::{OnDamage, may_hold_records};
 use crate::partition::*;
-use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, NodeId, World};
+use crate::rt::{OpenMode, Rt};
 
 /// What a log holds after a start.
 #[derive(Debug, PartialEq)]
@@ -226,6 +226,45 @@ fn a_cancelling_entry_that_is_lost_at_the_end_of_the_older_half_still_cancels() 
         let served = start(&rt, OnDamage::Fail).await.expect("starts");
         assert_eq!(served, Served { tags: vec![0, 1, 12], is_cut: false });
     });
+}
+
+#[test]
+fn a_power_loss_during_the_replay_does_not_undo_the_head_of_a_killed_process() {
+    for seed in 0..40 {
+        let (world, node) = world(seed);
+        on(&world, node, async |rt| {
+            let (kit, partition) = lead_journaled(&rt, 0).await;
+            produce_all(&partition, 1..4).await;
+            kit.dir.journal().clean_soon();
+            rt.sleep(Duration::from_secs(1)).await;
+            truncate_and_lead(&partition, 2).await;
+            produce_all(&partition, 12..13).await;
+            kit.dir.journal().clean_soon();
+            rt.sleep(Duration::from_secs(1)).await;
+            write_next_head(&rt).await;
+        });
+        crash(&world, node, Crash::Kill);
+        let writes = world.disk_ops(node, DiskOp::Write);
+        world.start_core(node, CoreId(0), async |rt: Rt| drop(start(&rt, OnDamage::Fail).await));
+        let has_written = || world.disk_ops(node, DiskOp::Write) > writes + seed % 2;
+        assert!(world.run_until(Duration::from_secs(60), has_written));
+        crash(&world, node, Crash::PowerLoss);
+        let served = on(&world, node, async |rt| start(&rt, OnDamage::Fail).await.expect("starts"));
+        assert_eq!(served.tags, [0, 1, 12], "seed {seed}");
+    }
+}
+
+/// Begins the next use of the journal's second half, without a sync.
+async fn write_next_head(rt: &Rt) {
+    let bytes = read(rt, &journal()).await;
+    let (half, mut head) = (bytes.len() / 2, rt.alloc(BLOCK));
+    head.copy_from_slice(&bytes[..BLOCK]);
+    let generation = u64::from_le_bytes(head[8..16].try_into().expect("8 bytes"));
+    head[8..16].copy_from_slice(&(generation + 1).to_le_bytes());
+    let crc = crc32fast::hash(&head[..40]);
+    head[40..44].copy_from_slice(&crc.to_le_bytes());
+    let file = rt.open(&journal(), OpenMode::ReadWrite).await.expect("there");
+    file.write_at(Rc::new(head), BLOCK, half as u64).await.expect("written");
 }
 
 #[test]

@@ -427,6 +427,9 @@ async fn empty(rt: &Rt, path: &Path, heads: &[(u64, Head)]) -> io::Result<()> {
         return Ok(());
     }
     let file = rt.open(path, OpenMode::ReadWrite).await?;
+    // The killed process may not have synced the newer head. If a power loss undid it, its half would be the
+    // older one again, with entries that only the other half cancels.
+    file.sync().await?;
     // The older half goes first, and is synced by itself. If a crash left only that half in use, the next
     // start would replay entries that the newer half cancels.
     for (start, head) in heads {
