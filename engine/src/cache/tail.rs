@@ -22,6 +22,8 @@ pub(crate) struct TailBudget {
     logs: Cell<usize>,
     /// The eviction queue: one reference to its log for each cached chunk, oldest first.
     order: RefCell<VecDeque<Weak<Tail>>>,
+    /// While the cache is overfull: how many more attempts to make room pass before writes are requested again.
+    unasked: Cell<usize>,
 }
 
 /// What fills a chunk and writes it to the device. It may be in the middle of a call to the cache, and then
@@ -63,8 +65,8 @@ impl Cached {
 
 impl TailBudget {
     pub(crate) fn new(bytes_max: usize) -> Rc<Self> {
-        let (bytes, logs, order) = Default::default();
-        Rc::new(Self { bytes_max, bytes, logs, order })
+        let (bytes, logs, order, unasked) = Default::default();
+        Rc::new(Self { bytes_max, bytes, logs, order, unasked })
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
@@ -99,14 +101,18 @@ impl TailBudget {
                 self.order.borrow_mut().push_back(first);
             }
         }
-        if self.is_overfull() {
-            self.request_writes();
+        match self.unasked.get() {
+            _ if !self.is_overfull() => self.unasked.set(0),
+            0 => self.request_writes(),
+            left => self.unasked.set(left - 1),
         }
     }
 
     /// Small appends wait in the journal for more, and each of them may keep a large chunk.
     #[cold]
     fn request_writes(&self) {
+        // This visits all chunks, so it must not happen for each of them.
+        self.unasked.set(self.order.borrow().len() / 64);
         for tail in self.order.borrow().iter().filter_map(Weak::upgrade) {
             let filler = tail.chunks.borrow().back().and_then(|newest| newest.filler.upgrade());
             filler.into_iter().for_each(Filler::write_soon);

@@ -62,6 +62,21 @@ fn produce(topic: &str, count: usize, bytes: usize) -> Vec<u8> {
     frame(ApiKey::Produce, 9, 1, &request)
 }
 
+/// A long poll that names the only partition of `topic` so many times.
+fn poll(topic: &str, count: usize, replica_id: i32) -> Vec<u8> {
+    let part = FetchPartition { partition_max_bytes: 1 << 20, ..FetchPartition::default() };
+    let topic = FetchTopic { topic, partitions: vec![part; count].into(), ..Default::default() };
+    let topics = vec![topic].into();
+    let poll = FetchRequest {
+        replica_id,
+        max_wait_ms: 60_000,
+        min_bytes: 1,
+        topics,
+        ..Default::default()
+    };
+    frame(ApiKey::Fetch, 12, 1, &poll)
+}
+
 /// The offset of the first batch in the next response.
 async fn first_offset(client: &Client) -> i64 {
     let response = client.recv_frame().await.expect("a response");
@@ -143,17 +158,60 @@ fn a_small_request_does_not_overtake_one_that_waits_for_memory() {
 fn long_polls_hold_no_memory_that_other_requests_need() {
     let full = Full::start(1, 2);
     full.whole.run(async move |rt, addr| {
-        let part = FetchPartition { partition_max_bytes: 1000, ..FetchPartition::default() };
-        let topic =
-            FetchTopic { topic: "t1", partitions: vec![part; 300].into(), ..Default::default() };
-        let topics = vec![topic].into();
-        let poll = FetchRequest { max_wait_ms: 60_000, min_bytes: 1, topics, ..Default::default() };
-        crowd(&rt, addr, 20, &frame(ApiKey::Fetch, 12, 1, &poll).repeat(12)).await;
+        crowd(&rt, addr, 20, &poll("t1", 300, -1).repeat(12)).await;
         rt.sleep(3 * SECOND).await;
     });
     let [polls, reads] = [BudgetId::Polls, BudgetId::Reads].map(|id| full.usage(id));
     assert!(polls.full_for >= 2 * SECOND && (1..=1 << 20).contains(&polls.used), "{polls:?}");
     assert_eq!((reads.used, reads.waiting), (0, 0));
+}
+
+#[test]
+fn consumers_that_wait_for_slower_ones_hold_no_memory_that_other_requests_need() {
+    let full = Full::start(1, 1);
+    let _consumers = full.whole.run(async move |rt, addr| {
+        let client = Client::connect(&rt, addr).await;
+        client.send(&produce("t0", 1, 900_000)).await.expect("sent");
+        first_offset(&client).await;
+        let mut consumers = Vec::new();
+        for _ in 0..40 {
+            let consumer = Client::connect(&rt, addr).await;
+            consumer.send(&poll("t0", 300, -1)).await.expect("sent");
+            consumers.push(consumer);
+        }
+        rt.sleep(2 * SECOND).await;
+        consumers
+    });
+    assert!(full.usage(BudgetId::Responses).waiting > 0);
+    assert_eq!(full.usage(BudgetId::Reads).waiting, 0);
+}
+
+#[test]
+fn the_first_fetch_of_a_follower_takes_none_of_the_clients_memory() {
+    let full = Full::start(1, 0);
+    let _follower = full.whole.run(async move |rt, addr| {
+        // Each of these exceeds `reads`, so they would wait for each other there.
+        let followers = [Client::connect(&rt, addr).await, Client::connect(&rt, addr).await];
+        for follower in &followers {
+            follower.send(&poll("hung", 1_800, 2)).await.expect("sent");
+        }
+        rt.sleep(2 * SECOND).await;
+        followers
+    });
+    assert_eq!(full.usage(BudgetId::Reads).waited, Duration::ZERO);
+}
+
+#[test]
+fn a_large_frame_that_will_be_rejected_takes_no_memory() {
+    let full = Full::start(1, 0);
+    full.whole.run(async move |rt, addr| {
+        for (key, bytes) in [(ApiKey::Metadata.key(), 20_000_000_i32), (9_999, 100_000)] {
+            let (client, began) = (Client::connect(&rt, addr).await, rt.now());
+            let head = [&bytes.to_be_bytes()[..], &key.to_be_bytes(), &[0; 1_000]].concat();
+            client.send(&head).await.expect("sent");
+            assert!(client.is_closed().await && rt.now().since(began) < SECOND, "key {key}");
+        }
+    });
 }
 
 #[test]

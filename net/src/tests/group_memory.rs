@@ -90,7 +90,8 @@ fn one_coordinator_of_64_cores_accepts_as_many_groups_as_that_of_one_core() {
     assert!(long.stays_full() && !short.stays_full());
     for state in [long, short] {
         assert_eq!(state.limit, Some(LIMIT));
-        assert!((LIMIT - 8_000..=LIMIT).contains(&state.usage.used), "{state:?}");
+        // The last commit has added an offset to a group that exists, which may exceed the limit.
+        assert!((LIMIT - 8_000..=LIMIT + 1_000).contains(&state.usage.used), "{state:?}");
         assert_eq!(state.usage.users[0].0, "large");
     }
 }

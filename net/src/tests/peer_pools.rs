@@ -95,7 +95,7 @@ fn an_isr_changes_while_forwarded_requests_hold_their_connections() {
     let (delay_min, delay_max) = (SECOND / 20, SECOND / 20);
     let distant = engine::rt::sim::LinkOptions { delay_min, delay_max, ..Default::default() };
     cluster.world.set_link(cluster.machine(0), cluster.machine(1), &distant);
-    cluster.run(async move |rt| {
+    cluster.run(async move |_| {
         let mut watcher = clients.pop().expect("there are many");
         let responses = Cell::new(0);
         let flood = join_all(clients.iter_mut().map(async |client| {

@@ -4,6 +4,8 @@
 //! An array element takes a few bytes on the wire, but hundreds while it is processed. Without a
 //! limit, a frame of 100 MiB could need gigabytes.
 
+use std::time::Duration;
+
 use engine::rt::Instant;
 use futures_util::future::LocalBoxFuture;
 use wire::api_key::ApiKey;
@@ -24,6 +26,16 @@ impl Cx {
     /// Decodes the request body and waits until the memory to process it is reserved. Bytes after
     /// the known fields are ignored, as in Kafka.
     pub async fn decode<'a, M: Message<'a>>(&self, frame: &'a Frame) -> Result<M, RequestError> {
+        let (message, bytes) = self.decode_unclaimed(frame)?;
+        self.claim_bytes(bytes).await;
+        Ok(message)
+    }
+
+    /// Decodes the request body. The caller must claim the returned bytes before it processes any list.
+    pub(super) fn decode_unclaimed<'a, M: Message<'a>>(
+        &self,
+        frame: &'a Frame,
+    ) -> Result<(M, usize), RequestError> {
         let (len, max) = (frame.bytes.len(), BYTES_MAX);
         let copied = self.copied_bytes(frame);
         if copied > max {
@@ -39,8 +51,15 @@ impl Cx {
             _ => Err(error),
         });
         let (message, elements) = decoded?;
-        self.claim_bytes(elements * ELEMENT_BYTES + COPIES * copied).await;
-        Ok(message)
+        Ok((message, elements * ELEMENT_BYTES + COPIES * copied))
+    }
+
+    /// Rejects a frame of `len` bytes that [`Cx::decode`] would reject, whatever the size of its header.
+    pub(super) fn check_announced(&self, len: usize) -> Result<(), RequestError> {
+        match self.row.key != ApiKey::Produce && len > BYTES_MAX + HEADER_BYTES_MAX {
+            true => Err(RequestError::TooLong { api: self.row.key.name(), len, max: BYTES_MAX }),
+            false => Ok(()),
+        }
     }
 
     /// Reserves what [`Cx::decode`] would for a request with this many elements. Returns false if that would
@@ -99,6 +118,12 @@ impl Cx {
         may_wait
     }
 
+    /// Whether the request may wait for the memory of its response, which other consumers hold until they
+    /// have read theirs. If not, it must respond without records.
+    pub(super) fn may_await_consumers(&self) -> bool {
+        self.begin_long_poll(self.core.rt.now() + RETRY_PAUSE)
+    }
+
     /// The request's class. Those of the nodes need the permission that the request itself needs.
     pub(super) fn class(&self) -> Class {
         let is_between_nodes = match self.rule() {
@@ -107,6 +132,7 @@ impl Cx {
             _ => self.row.class == Class::Reads && self.conn.of_replica.get(),
         };
         match is_between_nodes && self.admitted().is_ok() && self.is_node() {
+            true if self.row.key == ApiKey::AddPartitionsToTxn => Class::Checks,
             true => self.row.class.of_nodes(),
             false => self.row.class,
         }
@@ -121,9 +147,13 @@ impl Cx {
     }
 }
 
+/// The pause of a connection whose request could not wait for the memory of its response.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Size limit for all requests except Produce. The names and configs of [`ELEMENTS_MAX`] elements
 /// take far less.
 const BYTES_MAX: usize = 16 << 20;
+/// Room for the longest client id.
+const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Array elements that a request may always have, however few partitions exist.
 const ELEMENTS_MAX: usize = 50_000;
 /// Array elements allowed per existing partition: an assignment's topic, partition and replicas.

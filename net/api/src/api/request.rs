@@ -40,22 +40,23 @@ impl Service for ApiCore {
         ApiRequest::read(self, conn, frame)
     }
 
-    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, head: &[u8]) -> Announced {
+    fn announced(
+        self: &Rc<Self>,
+        conn: &Rc<Conn>,
+        head: &[u8],
+        bytes: usize,
+    ) -> Result<Announced, RequestError> {
+        if conn.is_bare() {
+            return Ok(Announced {
+                order: Order::Ordered,
+                class: Class::Logins,
+                is_transactional: false,
+            });
+        }
         let field = |at: usize| i16::from_be_bytes([head[at], head[at + 1]]);
         let (key, version) = (field(0), field(2));
         let is_announced = |row: &&Row| row.key.key() == key && row.is_on(conn.for_controllers);
-        // A frame without a row is rejected when it has arrived.
-        let Some(row) = TABLE.iter().find(is_announced).filter(|_| !conn.is_bare()) else {
-            return Announced {
-                order: Order::Ordered,
-                class: Class::Reads,
-                is_transactional: false,
-            };
-        };
-        if row.key == ApiKey::Produce {
-            let is_transactional = has_transactional_id(head, version);
-            return Announced { order: row.order, class: row.class, is_transactional };
-        }
+        let row = TABLE.iter().find(is_announced).ok_or(RequestError::UnknownApi(key))?;
         let cx = Cx {
             core: Rc::clone(self),
             conn: Rc::clone(conn),
@@ -66,7 +67,19 @@ impl Service for ApiCore {
             started: self.rt.now(),
             claimed: Claim::default(),
         };
-        Announced { order: row.order, class: cx.class(), is_transactional: false }
+        cx.admitted()?;
+        cx.check_announced(bytes)?;
+        let is_stranger =
+            conn.identity.borrow().login.as_ref().is_some_and(|it| it.session.is_none());
+        let class = match row.key {
+            _ if is_stranger => Class::Logins,
+            ApiKey::Produce => row.class,
+            ApiKey::Fetch if is_of_fetcher(head) && cx.is_node() => Class::Replication,
+            _ => cx.class(),
+        };
+        let is_transactional =
+            row.key == ApiKey::Produce && may_have_transactional_id(head, version);
+        Ok(Announced { order: row.order, class, is_transactional })
     }
 
     fn closed(&self, conn: &Conn) {
@@ -74,11 +87,17 @@ impl Service for ApiCore {
     }
 }
 
-/// Whether the first field of a Produce request is not null. `head` is the beginning of its frame.
-fn has_transactional_id(head: &[u8], version: i16) -> bool {
+/// False if the first field of a Produce request is null. `head` is the beginning of its frame.
+fn may_have_transactional_id(head: &[u8], version: i16) -> bool {
     let mut cur = Cursor::new(head);
     let null = if version >= PRODUCE_FLEXIBLE { 0 } else { 0xff };
-    RequestHeader::decode(&mut cur).is_ok() && cur.rest().first().is_some_and(|byte| *byte != null)
+    RequestHeader::decode(&mut cur).is_err() || cur.rest().first() != Some(&null)
+}
+
+/// Whether the client id is that of a replica fetcher, ours or Kafka's. The replica id is at the frame's end.
+fn is_of_fetcher(head: &[u8]) -> bool {
+    let client_id = RequestHeader::decode(&mut Cursor::new(head)).ok().and_then(|it| it.client_id);
+    client_id.is_some_and(|id| id.starts_with("broker-") && id.contains("-fetcher-"))
 }
 
 /// The first version of Produce with compact strings.

@@ -45,10 +45,10 @@ macro_rules! every_api {
     DescribeAcls: cold describe_acls(DescribeAclsRequest) ordered, on(Both), needs(cluster(Describe)), budget(Reads, 64 KiB);
     CreateAcls: cold create_acls(CreateAclsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(Admin, 64 KiB);
     DeleteAcls: cold delete_acls(DeleteAclsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(Admin, 64 KiB);
-    DescribeConfigs: cold describe_configs(DescribeConfigsRequest) ordered, on(Both), needs(each(DescribeConfigs, Topic)), budget(Reads, 256 KiB);
+    DescribeConfigs: cold describe_configs(DescribeConfigsRequest) ordered, on(Both), needs(each(DescribeConfigs, Topic)), budget(Reads, 64 KiB);
     AlterConfigs: cold alter_configs(AlterConfigsRequest) ordered, on(Both), forwarded(ByHandler), needs(each(AlterConfigs, Topic)), budget(Admin, 64 KiB);
     AlterReplicaLogDirs: cold alter_replica_log_dirs(AlterReplicaLogDirsRequest) ordered, needs(cluster(Alter)), budget(Admin, 64 KiB);
-    DescribeLogDirs: cold describe_log_dirs(DescribeLogDirsRequest) ordered, needs(cluster(Describe)), budget(Reads, 256 KiB);
+    DescribeLogDirs: cold describe_log_dirs(DescribeLogDirsRequest) ordered, needs(cluster(Describe)), budget(Reads, 64 KiB);
     SaslAuthenticate: cold sasl_authenticate(whole) ordered, on(Both), needs(NOTHING), budget(Reads, 4 KiB);
     CreatePartitions: cold create_partitions(CreatePartitionsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Alter, Topic)), budget(Admin, 64 KiB);
     CreateDelegationToken: cold create_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(Admin, 8 KiB);
@@ -88,7 +88,7 @@ macro_rules! every_api {
     PushTelemetry: cold push_telemetry(PushTelemetryRequest) ordered, needs(NOTHING), budget(Reads, 8 KiB);
     AssignReplicasToDirs: cold assign_replicas_to_dirs(AssignReplicasToDirsRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(Admin, 64 KiB);
     ListConfigResources: cold list_config_resources(ListConfigResourcesRequest) ordered, needs(cluster(DescribeConfigs)), budget(Reads, 64 KiB);
-    DescribeTopicPartitions: cold describe_topic_partitions(DescribeTopicPartitionsRequest) ordered, needs(each(Describe, Topic)), budget(Reads, 256 KiB);
+    DescribeTopicPartitions: cold describe_topic_partitions(DescribeTopicPartitionsRequest) ordered, needs(each(Describe, Topic)), budget(Reads, 64 KiB);
     ShareGroupHeartbeat: cold share_group_heartbeat(ShareGroupHeartbeatRequest) ordered, needs(each(Read, Group)), budget(Coordinators, 4 KiB);
     ShareGroupDescribe: cold share_group_describe(ShareGroupDescribeRequest) ordered, needs(each(Describe, Group)), budget(Reads, 64 KiB);
     ShareFetch: hot share_fetch(whole) serial, needs(each(Read, Group)), budget(Coordinators, 4 KiB);
@@ -108,7 +108,7 @@ macro_rules! every_api {
     DeleteShareGroupOffsets: cold delete_share_group_offsets(DeleteShareGroupOffsetsRequest) ordered, needs(each(Delete, Group)), budget(Coordinators, 16 KiB);
     StreamsGroupTopologyDescriptionUpdate: cold streams_group_topology_description_update(StreamsGroupTopologyDescriptionUpdateRequest) ordered, needs(each(Read, Group)), budget(Coordinators, 4 KiB);
     UnregisterController: cold unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(Admin, 4 KiB);
-    DescribeFacts: cold describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(Reads, 256 KiB);
+    DescribeFacts: cold describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(Reads, 64 KiB);
     JoinCluster: cold join_cluster(JoinClusterRequest) ordered, on(Both), needs(cluster(ClusterAction)), budget(Admin, 16 KiB);
     ShareInspect: cold share_inspect(ShareInspectRequest) ordered, needs(each(Describe, Group)), budget(Coordinators, 16 KiB);
     ManageTier: cold manage_tier(whole) ordered, needs(cluster(Describe)), budget(Admin, 16 KiB);

@@ -56,7 +56,10 @@ enum Size {
 /// A reservation of bytes from a budget. Dropping it returns the bytes.
 pub struct Ticket {
     budget: Rc<Budget>,
-    bytes: usize,
+    bytes: u32,
+    /// The part of `bytes` with which a request was admitted. It is kept here because a request with one more
+    /// word would be moved by a call of `memcpy`.
+    pub(super) start_bytes: u32,
     holder: Rc<Holdings>,
 }
 
@@ -176,7 +179,12 @@ impl Budget {
     #[inline]
     fn ticket(self: &Rc<Self>, bytes: usize, holder: &Rc<Holdings>) -> Ticket {
         self.take(bytes, holder);
-        Ticket { budget: Rc::clone(self), bytes, holder: Rc::clone(holder) }
+        Ticket {
+            budget: Rc::clone(self),
+            bytes: narrow(bytes),
+            start_bytes: 0,
+            holder: Rc::clone(holder),
+        }
     }
 
     #[inline]
@@ -245,8 +253,9 @@ impl Budget {
 
 impl Ticket {
     /// Bytes held.
+    #[inline]
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes as usize
     }
 
     pub fn budget(&self) -> BudgetId {
@@ -258,23 +267,23 @@ impl Ticket {
     #[inline]
     pub fn resize(&mut self, bytes: usize) {
         let budget = &self.budget;
-        if let Some(more) = bytes.checked_sub(self.bytes) {
+        if let Some(more) = bytes.checked_sub(self.bytes()) {
             budget.supply.force(budget.used.get() + more);
             budget.take(more, &self.holder);
         } else if let Size::Oversized { usual } = &budget.size {
             return self.shrink_oversized(usual.upgrade(), bytes);
         } else {
-            budget.give_back(self.bytes - bytes, &self.holder);
+            budget.give_back(self.bytes() - bytes, &self.holder);
         }
-        self.bytes = bytes;
+        self.bytes = narrow(bytes);
     }
 
     /// Like [`Ticket::resize`], but grows only into bytes that are free.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
         let budget = &self.budget;
-        let can = bytes <= self.bytes
+        let can = bytes <= self.bytes()
             || Rc::ptr_eq(budget.for_size(bytes), budget)
-                && budget.supply.covers(budget.used.get() + bytes - self.bytes);
+                && budget.supply.covers(budget.used.get() + bytes - self.bytes());
         if can {
             self.resize(bytes);
         }
@@ -285,9 +294,13 @@ impl Ticket {
     #[cold]
     fn shrink_oversized(&mut self, usual: Option<Rc<Budget>>, bytes: usize) {
         match usual.filter(|usual| bytes <= usual.usual_bytes_max()) {
-            Some(usual) => *self = usual.force(bytes, &self.holder),
+            Some(usual) => {
+                let start_bytes = self.start_bytes;
+                *self = usual.force(bytes, &self.holder);
+                self.start_bytes = start_bytes;
+            }
             None => {
-                let less = std::mem::replace(&mut self.bytes, bytes) - bytes;
+                let less = std::mem::replace(&mut self.bytes, narrow(bytes)) as usize - bytes;
                 self.budget.give_back(less, &self.holder);
             }
         }
@@ -297,7 +310,7 @@ impl Ticket {
 impl Drop for Ticket {
     #[inline]
     fn drop(&mut self) {
-        self.budget.give_back(self.bytes, &self.holder);
+        self.budget.give_back(self.bytes(), &self.holder);
     }
 }
 
@@ -347,7 +360,12 @@ impl Future for BudgetWait {
         }
         let Waiting { bytes, holder, .. } = line.remove(index).expect("it was just found");
         this.turn = None;
-        Poll::Ready(Ticket { budget: Rc::clone(&this.budget), bytes, holder })
+        Poll::Ready(Ticket {
+            budget: Rc::clone(&this.budget),
+            bytes: narrow(bytes),
+            start_bytes: 0,
+            holder,
+        })
     }
 }
 
@@ -374,6 +392,11 @@ impl Drop for BudgetWait {
 fn index_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
     line.binary_search_by_key(&turn, |waiting| waiting.turn)
         .expect("in line until taken or dropped")
+}
+
+#[inline]
+pub(super) fn narrow(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("a frame's length has 31 bits, and a claim is limited likewise")
 }
 
 /// The range of pauses between two checks of the pool.

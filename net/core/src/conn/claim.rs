@@ -4,44 +4,78 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use wire::plant::Plant;
 
-use super::budget::Ticket;
+use super::budget::{Ticket, narrow};
 use super::memory::{Class, OWN_REQUEST_BYTES};
 use super::{Conn, ConnCore};
 use crate::core::budgets::BudgetId;
 
 /// The reservation of one request. It grows once the request is decoded, and again for a large response.
 #[derive(Default)]
-pub struct Claim {
-    ticket: Cell<Option<Ticket>>,
-    /// The bytes with which the request was admitted.
-    start_bytes: Cell<usize>,
-    /// The share of `pipelined`, once the request has outgrown it. It keeps further requests from following.
-    outgrown: Cell<Option<Box<Ticket>>>,
+pub struct Claim(Cell<Held>);
+
+/// This is no larger than a ticket, because each request moves it several times.
+enum Held {
+    Usual(Ticket),
+    Other(Option<Box<Outgrown>>),
+}
+
+/// A pipelined request that has moved to the budget of its class.
+struct Outgrown {
+    ticket: Option<Ticket>,
+    /// Its share of `pipelined`, which keeps further requests from following.
+    _share: Ticket,
+}
+
+impl Default for Held {
+    fn default() -> Self {
+        Self::Other(None)
+    }
 }
 
 impl Claim {
     /// Takes the reservation with which the request was admitted.
     #[inline]
-    pub fn begin(&self, ticket: Ticket) {
-        self.start_bytes.set(ticket.bytes());
-        self.ticket.set(Some(ticket));
+    pub fn begin(&self, mut ticket: Ticket) {
+        ticket.start_bytes = narrow(ticket.bytes());
+        self.0.set(Held::Usual(ticket));
     }
 
     /// Takes the reservation out, for the response or to release it.
     #[inline]
     pub fn take(&self) -> Option<Ticket> {
-        self.ticket.take()
+        match self.0.take() {
+            Held::Usual(ticket) => Some(ticket),
+            Held::Other(mut outgrown) => {
+                let ticket = outgrown.as_mut()?.ticket.take();
+                self.0.set(Held::Other(outgrown));
+                ticket
+            }
+        }
+    }
+
+    /// Puts a reservation back after [`Claim::take`], and returns `outcome`.
+    #[inline]
+    fn keep_if(&self, outcome: bool, ticket: Ticket) -> bool {
+        self.0.set(match self.0.take() {
+            Held::Other(Some(mut outgrown)) => {
+                outgrown.ticket = Some(ticket);
+                Held::Other(Some(outgrown))
+            }
+            _ => Held::Usual(ticket),
+        });
+        outcome
     }
 
     /// Reserves `bytes` beyond those of the admission, instead of any earlier such amount. Returns false if
     /// that needs [`Claim::wait`].
     #[inline]
     pub fn try_set(&self, core: &ConnCore, conn: &Conn, bytes: usize) -> bool {
-        let total = self.start_bytes.get() + bytes;
         let own = || core.memory.budget(BudgetId::Connections).force(0, conn.watch.holdings());
-        let mut ticket = self.ticket.take().unwrap_or_else(own);
+        let mut ticket = self.take().unwrap_or_else(own);
+        let total = ticket.start_bytes as usize + bytes.min(CLAIM_MAX);
         let is_small = match ticket.budget() {
             // A follower's fetch is as large as the number of its partitions, which bounds it.
             BudgetId::Connections => total <= OWN_REQUEST_BYTES || conn.of_registered.get(),
@@ -54,26 +88,23 @@ impl Claim {
         self.keep_if(is_small, ticket)
     }
 
-    #[inline]
-    fn keep_if(&self, outcome: bool, ticket: Ticket) -> bool {
-        self.ticket.set(Some(ticket));
-        outcome
-    }
-
     /// Like [`Claim::try_set`], in the budget of `class`. Meanwhile no later request of the connection starts.
     pub async fn wait(&self, core: &ConnCore, conn: &Conn, class: Class, bytes: usize) {
-        let (memory, holder) = (&core.memory, conn.watch.holdings());
+        let (memory, holder, bytes) = (&core.memory, conn.watch.holdings(), bytes.min(CLAIM_MAX));
+        let ticket = self.take();
+        let start_bytes = ticket.as_ref().map_or(0, |it| it.start_bytes);
         // A request in the queue must not hold memory that those before it wait for.
-        if let Some(mut share) = self.take().filter(|it| it.budget() == BudgetId::Pipelined) {
+        if let Some(mut share) = ticket.filter(|it| it.budget() == BudgetId::Pipelined) {
             let most = memory.budget(BudgetId::Pipelined).usual_bytes_max();
             share.resize(share.bytes() + bytes.min(most));
-            self.outgrown.set(Some(Box::new(share)));
+            self.0.set(Held::Other(Some(Box::new(Outgrown { ticket: None, _share: share }))));
         }
-        let start_bytes = self.start_bytes.get().min(OWN_REQUEST_BYTES);
-        let _frame = memory.budget(BudgetId::Connections).force(start_bytes, holder);
-        let _queued = Queued::begin(conn, !core.rt.planted(Plant::OvertakenRequests));
-        let total = self.start_bytes.get() + bytes;
-        self.ticket.set(Some(memory.requests(class).acquire(total, holder).await));
+        let frame_bytes = (start_bytes as usize).min(OWN_REQUEST_BYTES);
+        let _frame = memory.budget(BudgetId::Connections).force(frame_bytes, holder);
+        let _queued = (!core.rt.planted(Plant::OvertakenRequests)).then(|| Queued::begin(conn));
+        let mut ticket = memory.requests(class).acquire(start_bytes as usize + bytes, holder).await;
+        ticket.start_bytes = start_bytes;
+        self.keep_if(true, ticket);
     }
 
     /// Moves the reservation to the memory for long polls, so that the request may wait for records. Returns
@@ -94,14 +125,19 @@ impl Claim {
         let moved = match bytes <= OWN_REQUEST_BYTES || conn.of_registered.get() {
             _ if memory.is_shared => return self.keep_if(true, ticket),
             true => Some(memory.budget(BudgetId::Connections).force(bytes, holder)),
+            // A poll that exceeds the whole budget could otherwise never wait.
+            false if bytes > 4 * polls.usual_bytes_max() => {
+                polls.acquire(bytes, holder).now_or_never()
+            }
             false => polls.try_acquire(bytes, holder),
         };
-        let Some(moved) = moved else {
+        let Some(mut moved) = moved else {
             polls.note_rejection();
             return self.keep_if(false, ticket);
         };
-        self.outgrown.set(None);
-        self.keep_if(true, moved)
+        moved.start_bytes = ticket.start_bytes;
+        self.0.set(Held::Usual(moved));
+        true
     }
 }
 
@@ -109,18 +145,20 @@ impl Claim {
 struct Queued(Rc<super::budget::Holdings>);
 
 impl Queued {
-    fn begin(conn: &Conn, holds_back: bool) -> Self {
-        conn.watch.holdings().set_queued(holds_back);
+    fn begin(conn: &Conn) -> Self {
+        conn.watch.holdings().join_queue();
         Self(Rc::clone(conn.watch.holdings()))
     }
 }
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        self.0.set_queued(false);
+        self.0.leave_queue();
     }
 }
 
+/// Larger estimates count as this much, so that a ticket's size fits into 32 bits.
+const CLAIM_MAX: usize = 1 << 30;
 /// A long poll that has no memory to wait in is answered at once. Its connection then pauses for the rest of
 /// the poll's time, up to this limit, because the client would repeat the request at once.
 pub const POLL_PAUSE_MAX: Duration = Duration::from_millis(500);

@@ -279,16 +279,26 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     /// start.
     fn may_fill(&mut self, cx: &mut Context<'_>, reader: &mut Reader) -> bool {
         let Some((head, bytes)) = reader.announced() else { return true };
-        let announced = self.service.announced(self.conn, head);
         let (memory, watch) = (&*self.core.memory, &self.conn.watch);
         let is_only = self.lane.is_empty();
-        if self.next.is_none()
-            && self.lane.admits(announced.order)
-            && !watch.holdings().is_queued()
-            && self.admission.poll_frame(cx, (memory, watch.holdings()), bytes, is_only).is_ready()
-        {
-            reader.allow_large(announced);
-            return true;
+        match self.service.announced(self.conn, head, bytes) {
+            Ok(announced)
+                if self.next.is_none()
+                    && self.lane.admits(announced.order)
+                    && !watch.holdings().is_queued()
+                    && self
+                        .admission
+                        .poll_frame(cx, (memory, watch.holdings()), bytes, is_only)
+                        .is_ready() =>
+            {
+                reader.allow_large(announced);
+                return true;
+            }
+            // An earlier request may be the login that this one needs.
+            Err(error) if is_only && self.next.is_none() => {
+                (self.ended, self.deaf) = (Some(error.into()), true);
+            }
+            _ => {}
         }
         if !is_only && !watch.is_hurried() {
             // The client waits for this request, so a long poll before it must end.

@@ -312,7 +312,11 @@ mod tests {
         let mut lane: Lane<Job> = Lane::new(8, &holdings);
         let (granted, started) = (Rc::clone(&has_memory), Rc::new(Cell::new(false)));
         let first = poll_fn(move |_| {
-            holdings.set_queued(!granted.get());
+            match (granted.get(), holdings.is_queued()) {
+                (false, false) => holdings.join_queue(),
+                (true, true) => holdings.leave_queue(),
+                _ => {}
+            }
             Poll::Pending
         });
         let seen = Rc::clone(&started);

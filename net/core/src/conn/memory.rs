@@ -31,6 +31,10 @@ pub enum Class {
     Controller,
     /// Like [`Class::Coordinators`], from another node.
     Brokers,
+    /// Another node's AddPartitionsToTxn, which may wait for the markers of the previous transaction.
+    Checks,
+    /// Like [`Class::Reads`], from a client that has not logged in.
+    Logins,
 }
 
 impl Class {
@@ -54,6 +58,8 @@ impl Class {
             Self::Replication => (BudgetId::Replication, BudgetId::ReplicationFrames),
             Self::Controller => (BudgetId::Controller, BudgetId::ControllerFrames),
             Self::Brokers => (BudgetId::Brokers, BudgetId::BrokerFrames),
+            Self::Checks => (BudgetId::Checks, BudgetId::CheckFrames),
+            Self::Logins => (BudgetId::Reads, BudgetId::LoginFrames),
         }
     }
 }
@@ -149,7 +155,7 @@ pub const OWN_FOLLOWER_RESPONSE_BYTES: usize = 2 << 20;
 /// The largest response to one follower: Kafka's `replica.fetch.response.max.bytes`.
 const REPLICA_RESPONSE_MAX: usize = 10 << 20;
 
-const CLASSES: [Class; 7] = [
+const CLASSES: [Class; 9] = [
     Class::Produce,
     Class::Coordinators,
     Class::Admin,
@@ -157,4 +163,6 @@ const CLASSES: [Class; 7] = [
     Class::Replication,
     Class::Controller,
     Class::Brokers,
+    Class::Checks,
+    Class::Logins,
 ];

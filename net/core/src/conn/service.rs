@@ -18,8 +18,14 @@ pub trait Service: 'static {
     /// Reads the header of a request. An error closes the connection.
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
 
-    /// What the first bytes of a large frame say about its request.
-    fn announced(self: &Rc<Self>, conn: &Rc<Conn>, head: &[u8]) -> Announced;
+    /// What the first bytes of a large frame of `bytes` say about its request. An error closes the connection
+    /// once its earlier requests are done, so the frame never takes the memory that others need.
+    fn announced(
+        self: &Rc<Self>,
+        conn: &Rc<Conn>,
+        head: &[u8],
+        bytes: usize,
+    ) -> Result<Announced, RequestError>;
 
     /// Releases what belongs to a connection that has closed. Its last requests may still be running.
     fn closed(&self, conn: &Conn);

@@ -78,6 +78,8 @@ pub struct Watch {
     window_ticks: Cell<u32>,
     /// Whether the current frame has been arriving at a tick.
     is_slow: Cell<bool>,
+    /// Ticks for which the current large frame has kept memory that others wait for.
+    frame_wanted_ticks: Cell<u32>,
     /// While a response is being sent: the ticks since the peer last read a piece.
     sending: Cell<Option<u32>>,
     /// Ticks spent sending while other tasks waited for memory that this connection holds.
@@ -105,6 +107,7 @@ impl Watch {
             window_bytes: Cell::new(0),
             window_ticks: Cell::new(0),
             is_slow: Cell::new(false),
+            frame_wanted_ticks: Cell::new(0),
             sending: Cell::new(None),
             wanted_ticks: Cell::new(0),
             hurried: Cell::new(false),
@@ -144,6 +147,7 @@ impl Watch {
     pub(crate) fn frame_ended(&self) {
         self.begin_window();
         self.is_slow.set(false);
+        self.frame_wanted_ticks.set(0);
     }
 
     /// Whether a receive must return whatever has arrived. Bytes that wait in the socket until there are
@@ -310,12 +314,22 @@ impl Watch {
                     (lacks_buffers || is_wanted).then_some(PROBING_WINDOW_BYTES),
                 );
             }
-            Activity::Large => {
-                self.judge_frame(timeouts, Some(if is_wanted { LARGE_WINDOW_BYTES } else { 1 }));
-                if is_wanted && quiet > timeouts.request_ticks.div_ceil(4) {
-                    self.kill(CloseReason::StalledFrame);
-                }
-            }
+            Activity::Large => self.judge_large_frame(timeouts, is_wanted),
+        }
+    }
+
+    fn judge_large_frame(&self, timeouts: Timeouts, is_wanted: bool) {
+        self.judge_frame(timeouts, Some(if is_wanted { LARGE_WINDOW_BYTES } else { 1 }));
+        if !is_wanted {
+            return;
+        }
+        // The budgets of other frames than Produce's are so small that a few slow senders fill them.
+        let is_scarce = self.holdings.of(BudgetId::ProduceFrames) == 0;
+        self.frame_wanted_ticks.update(|ticks| ticks + u32::from(is_scarce));
+        if self.quiet_ticks.get() > timeouts.request_ticks.div_ceil(4)
+            || self.frame_wanted_ticks.get() > timeouts.request_ticks
+        {
+            self.kill(CloseReason::StalledFrame);
         }
     }
 
@@ -487,6 +501,21 @@ mod tests {
             assert!(!trickle(activity, slow, 20, CALM), "{activity:?}");
             assert!(trickle(activity, slow, 20, TIGHT), "{activity:?}");
             assert!(!trickle(activity, fair, 100, TIGHT), "{activity:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_frame_of_a_small_budget_must_end_soon_while_others_wait() {
+        for (wanted, ticks, is_closed) in
+            [(CALM, 100, false), (TIGHT, 10, false), (TIGHT, 11, true)]
+        {
+            let watch = holding(Activity::Paused, &[BudgetId::Reads]);
+            watch.enter(Activity::Large);
+            for _ in 0..ticks {
+                watch.received(10_000);
+                watch.tick(TIMEOUTS, wanted);
+            }
+            assert_eq!(watch.killed().is_some(), is_closed, "after {ticks} ticks");
         }
     }
 

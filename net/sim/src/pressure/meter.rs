@@ -72,7 +72,9 @@ impl Meter {
         history.chunks.append(chunks);
         *is_idle = false;
         for (&node, Watched { probe, peaks }) in nodes.iter_mut() {
-            for (state, peaks) in probe.budgets().states().into_iter().zip(peaks) {
+            // Groups and transactional ids, which come last, outlive their clients.
+            let states = probe.budgets().states().into_iter();
+            for (state, peaks) in states.take_while(|it| it.id != BudgetId::Groups).zip(peaks) {
                 let (lent_peak, used_peak) = std::mem::take(peaks);
                 history.budgets.push(BudgetUse {
                     node,

@@ -95,11 +95,11 @@ impl Request {
         if let Some(elements) = elements.filter(|_| cx.core.rt.is_simulated()) {
             usual::check_read(&frame.bytes, cx.version, &request, &self.requested, elements);
         }
+        let mut unclaimed = 0;
         if !elements.is_some_and(|elements| cx.try_claim(frame, elements)) {
             // The list must not wait for its own memory.
             self.requested = Parts::new();
-            request = cx.decode::<FetchRequest<'_>>(frame).await?;
-            self.requested = requested_partitions(&request.topics, by_id);
+            (request, unclaimed) = cx.decode_unclaimed::<FetchRequest<'_>>(frame)?;
         }
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let (id, epoch) = match cx.version < 15 {
@@ -118,6 +118,11 @@ impl Request {
         cx.conn.of_replica.set(is_node && replica.is_some());
         cx.conn.of_registered.set(is_node && replica.is_some_and(|it| is_registered(cx, it)));
         cx.conn.loans.set_allowed(cx.conn.of_registered.get());
+        // Only now is it known whose memory the request may use.
+        if unclaimed > 0 {
+            cx.claim_bytes(unclaimed).await;
+            self.requested = requested_partitions(&request.topics, by_id);
+        }
         let limits = [
             size(request.max_bytes),
             usize::try_from(cx.core.node.config.fetch_max_bytes).unwrap_or(usize::MAX),
@@ -269,7 +274,8 @@ impl Plan {
     /// Reads the records found, within the limits, unless `locate` already did. If no memory is
     /// reserved yet (`charge`), it waits for memory, even past the request's deadline: otherwise
     /// the client's retry would join the end of the queue, and might never be served. The wait ends
-    /// without records only if the client has disconnected or the node is shutting down.
+    /// without records only if the client has disconnected or the node is shutting down. It does not begin
+    /// while the memory for long polls is full.
     pub(super) async fn read(
         &self,
         cx: &Cx,
@@ -294,8 +300,9 @@ impl Plan {
         let charge = match charge {
             Some(charge) => charge,
             None => {
-                // Other consumers hold that memory until they have read their responses.
-                cx.claimed.try_begin_long_poll(&cx.core.conns, &cx.conn);
+                if !cx.conn.of_replica.get() && !cx.may_await_consumers() {
+                    return None;
+                }
                 let own_bytes = match cx.conn.of_registered.get() {
                     true => OWN_FOLLOWER_RESPONSE_BYTES,
                     false => OWN_RESPONSE_BYTES,

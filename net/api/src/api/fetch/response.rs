@@ -159,7 +159,7 @@ impl Plan {
                 let slots = self.slots.iter().zip(found);
                 let parts =
                     slots.map(|(slot, found)| (slot.requested.clone(), status_of(found))).collect();
-                let of_replica = self.replica.is_some();
+                let of_replica = cx.conn.of_replica.get();
                 let opening = Opening { of_replica, by_id, parts };
                 let mut sessions = cx.core.sessions.borrow_mut();
                 let rt = &cx.core.rt;

@@ -106,7 +106,7 @@ impl Fetch {
         pinned
     }
 
-    /// Reserves cache memory for the response; `None` if the client has disconnected. The reservation lasts
+    /// Reserves cache memory for the response; `None` if the request cannot wait for it. The reservation lasts
     /// through the commit, so it follows the session's responses instead of the client's generous limit.
     async fn reserve(&self, cx: &Cx, allowed: usize) -> Option<Ticket> {
         let (budget, holder) = (&cx.core.conns.memory.pinned, cx.conn.watch.holdings());
@@ -115,6 +115,9 @@ impl Fetch {
         let bytes = most.min(PRESSED_BYTES.max(2 * self.session.response_bytes));
         if let Some(ticket) = budget.try_acquire(bytes, holder) {
             return Some(ticket);
+        }
+        if !cx.may_await_consumers() {
+            return None;
         }
         let line = pin!(budget.acquire(bytes.min(PRESSED_BYTES), OWN_RESPONSE_BYTES, holder));
         match select(pin!(cx.lost()), line).await {

@@ -22,7 +22,7 @@ use std::time::Duration;
 use cold::{BTreeMap, BTreeSet, Sort, join_all};
 use engine::ids::BrokerId;
 use engine::rt::Instant;
-use futures_util::future::{Either, join, join3, select};
+use futures_util::future::{Either, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
@@ -54,20 +54,24 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let listed = listed_elements(&cx.image(), cx.core.node.id, sections, &topics);
     let elements = listed + topics.len() + request.positions.len();
     let expected = if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 };
-    cx.claim(elements + expected).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
+    let (timeout, began) = (timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX), cx.core.rt.now());
     let is_plain = request.positions.is_empty() && request.lag_of_group.is_none();
     let is_balancer = is_plain && sections == (section::DIRS | section::REPLICAS) && cx.is_node();
     let viewer = Viewer { cx, is_balancer, may_alter };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
-    let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
-    let ((cores, mut dirs), quorum, ages_ms) = join3(
-        join(cores, volumes(cx, wants(section::DIRS), until)),
+    // A disk may hang, and other requests must not wait for this one's memory meanwhile.
+    let until = began + timeout / 4 * 3;
+    let (mut dirs, quorum, ages_ms) = join3(
+        volumes(cx, wants(section::DIRS), until),
         quorum(cx, wants(section::QUORUM), until),
         replicas::ages(&viewer, positions, until),
     )
     .await;
+    cx.claim(elements + expected).await;
+    let until = (began + timeout).max(cx.core.rt.now() + timeout / 4);
+    let cores =
+        cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await).await;
     let mut response = DescribeFactsResponse {
         node_id: cx.core.node.id.0,
         sections: sections & !if quorum.is_none() { section::QUORUM } else { 0 },

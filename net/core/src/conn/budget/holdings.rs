@@ -9,8 +9,8 @@ use crate::core::budgets::BudgetId;
 #[derive(Debug, Default)]
 pub struct Holdings {
     bytes: [Cell<usize>; BudgetId::Connections as usize + 1],
-    /// Whether a request that has started waits for memory. No later one may start meanwhile.
-    is_queued: Cell<bool>,
+    /// The requests that have started and wait for memory. No later one may start meanwhile.
+    queued: Cell<u32>,
 }
 
 /// A set of the budgets that connections use.
@@ -31,11 +31,15 @@ impl Holdings {
 
     #[inline]
     pub(crate) fn is_queued(&self) -> bool {
-        self.is_queued.get()
+        self.queued.get() > 0
     }
 
-    pub(crate) fn set_queued(&self, is_queued: bool) {
-        self.is_queued.set(is_queued);
+    pub(crate) fn join_queue(&self) {
+        self.queued.update(|requests| requests + 1);
+    }
+
+    pub(crate) fn leave_queue(&self) {
+        self.queued.update(|requests| requests - 1);
     }
 
     #[inline]

@@ -57,12 +57,17 @@ impl Service for Charging {
         Ok(Charged { frame, order, ticket: None, large })
     }
 
-    fn announced(self: &Rc<Self>, _: &Rc<Conn>, head: &[u8]) -> Announced {
-        Announced {
+    fn announced(
+        self: &Rc<Self>,
+        _: &Rc<Conn>,
+        head: &[u8],
+        _: usize,
+    ) -> Result<Announced, RequestError> {
+        Ok(Announced {
             order: order_of(head[1].into()),
             class: Class::Produce,
             is_transactional: false,
-        }
+        })
     }
 
     fn closed(&self, _: &Conn) {}

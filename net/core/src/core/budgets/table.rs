@@ -57,7 +57,7 @@ use Limit::{ByConnection, Key, Parts};
 // cover its memory: its limit only decides how much a connection reads ahead. `TransactionFrames` limits a
 // part of `ProduceFrames`.
 budgets! {
-    Produce "produce" = Parts(12),
+    Produce "produce" = Parts(9),
         "Produce requests with many partitions", CHECK_REPLICAS;
     ProduceFrames "produce_frames" = Key(|config| config.node_memory().requests),
         "Produce requests above 64 KiB, until their records are in the log",
@@ -83,9 +83,16 @@ budgets! {
     ControllerFrames "controller_frames" = Parts(1),
         "requests of other nodes to this controller above 64 KiB", CHECK_CONTROLLER;
     Brokers "brokers" = Parts(1),
-        "large requests of other brokers about transactions, share groups and schemas", CHECK_REPLICAS;
+        "large requests of other brokers to write transaction markers, share state and schemas", CHECK_REPLICAS;
     BrokerFrames "broker_frames" = Parts(1),
-        "requests of other brokers about transactions, share groups and schemas above 64 KiB", CHECK_REPLICAS;
+        "requests above 64 KiB of other brokers to write transaction markers, share state and schemas", CHECK_REPLICAS;
+    Checks "transaction_checks" = Parts(1),
+        "large requests of other brokers to add partitions to transactions", CHECK_REPLICAS;
+    CheckFrames "transaction_check_frames" = Parts(1),
+        "requests above 64 KiB of other brokers to add partitions to transactions", CHECK_REPLICAS;
+    LoginFrames "login_frames" = Parts(1),
+        "requests above 64 KiB of clients that have not logged in",
+        "find out who sends them, or lower sasl.server.max.receive.size";
     Pipelined "pipelined" = Parts(8),
         "requests that a connection sends before its earlier ones have their responses",
         "check that the followers keep up, add brokers, or give the producers quotas";
