@@ -7,7 +7,7 @@ fn seeds_under_pressure_hold() {
     let count = if std::env::var_os("ODRADEK_SLOW").is_some() { 100 } else { 12 };
     let summary = campaign(1, count, OPTIONS, |_| ());
     assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
-    for budget in ["pipelined", "produce_frames", "coordinators"] {
+    for budget in ["pipelined", "produce", "coordinators", "responses"] {
         assert!(summary.full_budgets.contains_key(budget), "{:?}", summary.full_budgets);
     }
     for stall in ["pauses of a follower", "pauses of the active controller"] {
