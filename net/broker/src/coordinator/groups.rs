@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 
 use cold::BTreeSet;
 use coordinator::group::{
-    ChangeShareState, HostRequest, Pattern, Rebalance, Resolve, Shard, StateChange,
+    ChangeShareState, HostRequest, Pattern, Rebalance, Resolve, Shard, StateChange, TopicSource,
 };
 use coordinator::host::Now;
 use futures_util::future::{Either, select};
@@ -94,7 +94,7 @@ async fn resolve(host: &Host, query: Resolve) {
             )
         })
     };
-    let version = Topics::version_of(&image);
+    let version = host.outside.topics.version();
     let mut found = Vec::with_capacity(patterns.len());
     for pattern in patterns {
         let mut topics = BTreeSet::new();

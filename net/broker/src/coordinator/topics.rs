@@ -1,14 +1,15 @@
 //! The metadata as groups see it: the existing topics, and configurations of single groups.
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
+use std::ptr;
+use std::sync::{Arc, Weak};
 
 use cold::{BTreeMap, Sort};
 use config::{Config, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use coordinator::group::streams::StreamsSettings;
 use coordinator::group::{GroupTimings, ShareSettings, TopicSource};
 use engine::ids::{PartitionId, TopicId};
-use replication::image::{ConfigResource, Image, ResourceKind};
+use replication::image::{ConfigResource, Image, ResourceKind, Topic};
 use wire::primitives::Uuid;
 
 use crate::calls::broker::Published;
@@ -20,6 +21,10 @@ use crate::core::deadlines::millis;
 pub(crate) struct Topics {
     image: RefCell<Arc<Image>>,
     config: RefCell<Config>,
+    /// Counts the changes of the metadata that groups depend on. Empty records and producer ids are none.
+    version: Cell<i64>,
+    /// The hashes of the subscribed topics, each with the state of the topic that it is of.
+    hashes: RefCell<BTreeMap<Uuid, (Weak<Topic>, u64)>>,
     /// The session timeout, heartbeat interval and assignment interval of groups without their own
     /// configuration; `None` until the first metadata arrives.
     timings: Cell<Option<GroupTimings>>,
@@ -31,6 +36,7 @@ pub(crate) struct Topics {
 
 impl Topics {
     pub(super) fn set(&self, published: &Published) {
+        self.note_changes(&published.image);
         // A shallow copy, so that its reference count is not shared with other cores.
         drop(self.image.replace(Arc::new(Image::clone(&published.image))));
         drop(self.config.replace(published.config.clone()));
@@ -47,14 +53,40 @@ impl Topics {
         Authorizer::new(&self.config.borrow())
     }
 
-    pub(super) fn version_of(image: &Image) -> i64 {
-        image.provenance().end.0
+    /// Images share the parts that have not changed, so this compares only addresses.
+    fn note_changes(&self, new: &Image) {
+        let (old, mut hashes) = (self.image.borrow(), self.hashes.borrow_mut());
+        let has_same_racks = ptr::eq(old.brokers(), new.brokers());
+        // The second case drops the hashes of deleted topics.
+        if !has_same_racks || hashes.len() > 2 * new.topics().len() {
+            hashes.clear();
+        }
+        let is_same = has_same_racks
+            && ptr::eq(old.topics(), new.topics())
+            && ptr::eq(old.acls(), new.acls())
+            && ptr::eq(old.configs(), new.configs())
+            && ptr::eq(old.features(), new.features());
+        self.version.update(|version| version + i64::from(!is_same));
     }
 }
 
 impl TopicSource for Topics {
     fn version(&self) -> i64 {
-        Self::version_of(&self.image.borrow())
+        self.version.get()
+    }
+
+    fn topic_hash(&self, id: Uuid, compute: &dyn Fn() -> u64) -> u64 {
+        let image = self.image.borrow();
+        let Some(topic) = image.topics().get(TopicId(id)) else { return compute() };
+        let mut hashes = self.hashes.borrow_mut();
+        match hashes.get(&id) {
+            Some((of, hash)) if of.as_ptr() == Arc::as_ptr(topic) => *hash,
+            _ => {
+                let hash = compute();
+                hashes.insert(id, (Arc::downgrade(topic), hash));
+                hash
+            }
+        }
     }
 
     fn find(&self, name: &str) -> Option<(Uuid, i32)> {

@@ -13,8 +13,14 @@ use crate::group::streams::StreamsSettings;
 
 /// The current topics and group configurations, from the metadata image.
 pub trait TopicSource: fmt::Debug {
-    /// A number that changes whenever the metadata changes.
+    /// A number that changes whenever a result of another method, or a permission, may have changed.
     fn version(&self) -> i64;
+
+    /// The result of `compute`, which depends only on the topic's name, partitions and racks. It may be
+    /// remembered until one of those changes.
+    fn topic_hash(&self, _topic: Uuid, compute: &dyn Fn() -> u64) -> u64 {
+        compute()
+    }
 
     /// The topic's id and partition count.
     fn find(&self, name: &str) -> Option<(Uuid, i32)>;
@@ -48,7 +54,8 @@ pub(in crate::group) fn metadata_hash<'a>(
     }
     let mut all = Vec::with_capacity(by_name.len() * 8);
     for (name, (id, partitions)) in by_name {
-        all.extend(topic_hash(topics, name, id, partitions).to_le_bytes());
+        let hash = topics.topic_hash(id, &|| topic_hash(topics, name, id, partitions));
+        all.extend(hash.to_le_bytes());
     }
     XxHash3_64::oneshot(&all).cast_signed()
 }
