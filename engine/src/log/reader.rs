@@ -239,12 +239,13 @@ impl Log {
         })
     }
 
-    /// An estimate of the bytes between two offsets, using only what is in memory.
-    pub(crate) fn distance(&self, from: i64, below: i64) -> u64 {
+    /// An estimate of the bytes between two offsets, using only what is in memory. It visits no further
+    /// segment once it has found `enough`.
+    pub(crate) fn distance(&self, from: i64, below: i64, enough: u64) -> u64 {
         let mut bytes = 0;
         let mut current = self.segments.at(from);
         while let Some(segment) = current {
-            if segment.base >= below {
+            if segment.base >= below || bytes >= enough {
                 break;
             }
             let start = if segment.base < from { self.position_near(&segment, from) } else { 0 };

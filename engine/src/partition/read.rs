@@ -220,12 +220,28 @@ impl Partition {
     /// where [`Partition::prepare_read`] applies.
     #[inline]
     pub fn available(&self, from: Offset, up_to: ReadBound) -> Result<usize, ReadError> {
+        self.available_up_to(from, up_to, usize::MAX)
+    }
+
+    /// Like [`Partition::available`], but may stop counting once there are `enough` bytes, and at least one.
+    /// Its cost then does not grow with the later segments.
+    ///
+    /// # Errors
+    /// As [`Partition::available`].
+    #[inline]
+    pub fn available_up_to(
+        &self,
+        from: Offset,
+        up_to: ReadBound,
+        enough: usize,
+    ) -> Result<usize, ReadError> {
         self.check_range(from)?;
         let below = self.visible(up_to);
         if from.0 >= below {
             return Ok(0);
         }
-        Ok(usize::try_from(self.log.distance(from.0, below)).unwrap_or(usize::MAX))
+        let bytes = self.log.distance(from.0, below, enough.max(1) as u64);
+        Ok(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
     /// Where a fetcher's log diverges from this one (KIP-595), given that it fetches at `from` and

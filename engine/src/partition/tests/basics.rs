@@ -201,6 +201,20 @@ fn readers_wait_until_something_is_acknowledged() {
 }
 
 #[test]
+fn a_reader_that_needs_few_bytes_counts_only_their_segments() {
+    sim::run(6, async |rt| {
+        let config = TopicConfig { segment_bytes: 1_000, ..TopicConfig::default() };
+        let (kit, len) = (Kit::start(&rt).await, batch(1, 1, 700).len());
+        let partition = kit.lead(config, 0).await;
+        for tag in 0..20 {
+            produce(&partition, batch(tag, 1, 700)).await;
+        }
+        let available = |enough| partition.available_up_to(Offset(0), ReadBound::LogEnd, enough);
+        assert_eq!([0, len + 1, usize::MAX].map(available), [1, 2, 20].map(|it| Ok(it * len)));
+    });
+}
+
+#[test]
 fn appends_are_rejected_while_the_isr_is_too_small() {
     sim::run(6, async |rt| {
         let kit = Kit::start(&rt).await;

@@ -37,7 +37,7 @@ fn a_read_of_the_tail_returns_what_a_search_returns() {
             let from = log.log_end();
             produce(&partition, batch(tag, 2, 100)).await;
             let below = log.log_end();
-            let max_bytes = log.distance(from, below);
+            let max_bytes = log.distance(from, below, u64::MAX);
             let range = ReadRange { from, below, max_bytes, at_least_one: false };
             assert!(log.read_tail(ReadRange { max_bytes: max_bytes - 1, ..range }).is_none());
             assert!(log.read_tail(ReadRange { below: from + 1, ..range }).is_none());
