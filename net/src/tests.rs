@@ -16,6 +16,7 @@ mod deposed;
 mod dir_moves;
 mod facts;
 mod facts_past;
+mod fetch_rests;
 mod fetch_watches;
 mod fetchers;
 mod fetches;

@@ -74,6 +74,8 @@ pub struct EngineCx {
     pub metrics: Rc<LogMetrics>,
     /// The partitions that have work for tiered storage.
     pub tier_due: Due,
+    /// How often any partition of the core has changed in another way than by appending, syncing or committing.
+    pub state_changes: Cell<u64>,
     pub(crate) chunks: ChunkPool,
     pub(crate) tails: Rc<TailBudget>,
     pub(crate) cold: Rc<Cold>,
@@ -154,6 +156,7 @@ impl EngineCx {
         Rc::new(Self {
             metrics: Rc::default(),
             tier_due: Due::default(),
+            state_changes: Cell::new(0),
             chunks: ChunkPool::new(rt.clone()),
             tails: Rc::clone(&tails),
             cold: Cold::new(rt.clone(), limits.cold_bytes),

@@ -119,6 +119,7 @@ impl Partition {
     /// Wakes all waiters, because something other than an offset changed.
     pub(super) fn changed(&self) {
         self.changes.set(self.changes.get() + 1);
+        self.cx.state_changes.set(self.cx.state_changes.get() + 1);
         self.acks.wake_all();
         for readers in &self.readers {
             readers.wake_all();

@@ -18,6 +18,10 @@ use crate::api::fetch::watch::owner::WEIGHT_MAX;
 use crate::testing::{Client, Whole, frame};
 
 const PARTITIONS: i32 = 8;
+pub(super) const ACLS: &[&str] = &[
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A consumer with a session that has waited once, so that it watches every core.
@@ -29,15 +33,30 @@ async fn watching(rt: &Rt, addr: SocketAddr) -> Consumer {
     consumer
 }
 
-async fn write(client: &mut Client, partition: i32, value: &str) {
+pub(super) async fn write(client: &mut Client, partition: i32, value: &str) {
     assert_eq!(produce(client, "t", partition, &[value]).await.0, ErrorCode::NONE);
 }
 
-fn with_records(received: &[Received]) -> Vec<i32> {
+pub(super) fn with_records(received: &[Received]) -> Vec<i32> {
     let mut partitions: Vec<_> =
         received.iter().filter(|it| it.has_records).map(|it| it.partition).collect();
     partitions.sort_unstable();
     partitions
+}
+
+/// Allows READ on the topic only to another user.
+pub(super) async fn deny_reading(admin: &mut Client) {
+    let entry = AclCreation {
+        resource_type: 2,
+        resource_name: "t",
+        resource_pattern_type: 3,
+        principal: "User:other",
+        host: "*",
+        operation: 3,
+        permission_type: 3,
+    };
+    let request = CreateAclsRequest { creations: vec![entry].into() };
+    admin.call(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
 }
 
 fn watches(brokers: &Brokers) -> f64 {
@@ -182,26 +201,11 @@ fn a_new_log_start_offset_and_a_closed_partition_are_reported() {
 
 #[test]
 fn a_permission_that_is_withdrawn_ends_the_watches_with_the_next_fetch() {
-    let authorizer =
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let settings = [authorizer, "allow.everyone.if.no.acl.found=true"];
-    let brokers = Brokers::start(&[4], PARTITIONS, &settings);
+    let brokers = Brokers::start(&[4], PARTITIONS, ACLS);
     let mut consumer = brokers.run(async |rt, addrs| watching(&rt, addrs[0]).await);
     assert_eq!(watches(&brokers), 4.0);
     let consumer = brokers.run(async move |rt, addrs| {
-        // Allows READ on the topic only to another user.
-        let entry = AclCreation {
-            resource_type: 2,
-            resource_name: "t",
-            resource_pattern_type: 3,
-            principal: "User:other",
-            host: "*",
-            operation: 3,
-            permission_type: 3,
-        };
-        let request = CreateAclsRequest { creations: vec![entry].into() };
-        let mut admin = Client::connect(&rt, addrs[0]).await;
-        admin.call(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
+        deny_reading(&mut Client::connect(&rt, addrs[0]).await).await;
         let errors: Vec<_> = consumer.fetch().await.iter().map(|it| it.error).collect();
         assert_eq!(errors, [ErrorCode::TOPIC_AUTHORIZATION_FAILED; PARTITIONS as usize]);
         rt.sleep(SECOND).await;

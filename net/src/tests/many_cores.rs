@@ -65,7 +65,8 @@ impl Brokers {
 
     /// The sums of these metrics over all cores of all brokers.
     pub(super) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
-        let snapshots = self.counts().into_iter().flat_map(|it| [it.mesh, it.core, it.replication]);
+        let snapshots =
+            self.counts().into_iter().flat_map(|it| [it.mesh, it.core, it.replication, it.net]);
         let metrics: Vec<_> = snapshots.flat_map(|snapshot| snapshot.metrics).collect();
         names.map(|name| {
             let named = metrics.iter().filter(|metric| metric.full_name() == name);

@@ -1,18 +1,20 @@
 //! The fetcher's state on one connection: the session, the requests in flight, and when to send the next.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
-use super::session::{Positions, Session, SessionRequest};
+use super::session::{Position, Positions, Session, SessionRequest};
 use crate::cores::PartitionKey;
 
 /// The state of one connection to the leader.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) session: Session,
+    /// The positions of all partitions that the newest request covers, including unchanged ones.
+    sent: Positions,
     /// Fetch requests in flight: two at most.
     pub(super) in_flight: VecDeque<InFlightFetch>,
     /// How many waits for a sync have not ended.
@@ -38,15 +40,14 @@ pub(super) struct Connection {
 pub struct InFlightFetch {
     pub sent_at: Instant,
     pub session: SessionRequest,
-    /// The positions of all partitions that the request covers, including unchanged ones.
-    pub positions: Positions,
+    /// The positions that this request has replaced, if the request before it was still in flight.
+    replaced: BTreeMap<PartitionKey, Option<Position>>,
 }
 
-/// What it takes to apply the response to an [`InFlightFetch`].
+/// The request whose response is to be applied. [`Fetcher::sent`](super::Fetcher::sent) has its positions.
 #[derive(Debug)]
 pub struct CompletedFetch {
     pub sent_at: Instant,
-    pub positions: Positions,
 }
 
 /// The session of a connection that is no longer needed.
@@ -62,6 +63,7 @@ impl Connection {
     pub(super) fn new(session: Session) -> Self {
         Self {
             session,
+            sent: Positions::new(),
             in_flight: VecDeque::new(),
             sync_waits: 0,
             leader_supports_synced_offset: false,
@@ -100,13 +102,47 @@ impl Connection {
             Some(id) => self.session.opened(id, &request.session),
             None => self.session.lost(),
         }
-        let InFlightFetch { sent_at, positions, .. } = request;
-        session.map(|_| CompletedFetch { sent_at, positions })
+        session.map(|_| CompletedFetch { sent_at: request.sent_at })
+    }
+
+    /// Adds a request to those in flight. It has the positions of the last request, except for those in `news`.
+    /// A partition without a position is left out.
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        news: impl Iterator<Item = (PartitionKey, Option<Position>)>,
+    ) {
+        let (mut changed, mut forgotten) = (Positions::new(), Vec::new());
+        let mut replaced = BTreeMap::new();
+        for (key, position) in news {
+            let before = match position {
+                Some(position) => self.sent.insert(key, position),
+                None => self.sent.remove(&key),
+            };
+            if before == position {
+                continue;
+            }
+            match position {
+                Some(position) => drop(changed.insert(key, position)),
+                None => forgotten.push(key),
+            }
+            if !self.in_flight.is_empty() {
+                replaced.insert(key, before);
+            }
+        }
+        let session = self.session.next_request(&self.sent, changed, forgotten);
+        self.in_flight.push_back(InFlightFetch { sent_at: now, session, replaced });
+    }
+
+    /// The partition's position in the request before the one at index `next` of those in flight.
+    pub(super) fn sent_before(&self, next: usize, key: PartitionKey) -> Option<Position> {
+        let replaced = self.in_flight.iter().skip(next).find_map(|it| it.replaced.get(&key));
+        replaced.map_or_else(|| self.sent.get(&key).copied(), |position| *position)
     }
 
     /// Whether a request in flight fetches the partition from this offset.
     pub(super) fn is_fetching(&self, key: PartitionKey, epoch: LeaderEpoch, from: Offset) -> bool {
-        let mut positions = self.in_flight.iter().filter_map(|it| it.positions.get(&key));
+        let mut positions = (1..=self.in_flight.len()).filter_map(|it| self.sent_before(it, key));
         positions.any(|it| (it.epoch, it.from) == (epoch, from))
     }
 

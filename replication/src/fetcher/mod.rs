@@ -10,6 +10,7 @@
 //!
 //! `L` is the caller's handle of a log. The fetcher only stores it, compares it and returns it.
 
+mod awake;
 mod connection;
 mod pace;
 mod plan;
@@ -18,12 +19,13 @@ mod session;
 mod tests;
 mod truncations;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::BTreeMap;
 use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
+use self::awake::Awake;
 use self::connection::Connection;
 pub use self::connection::{
     Closing, CompletedFetch, FETCHES_IN_FLIGHT_MAX, InFlightFetch, RESPONSE_TIMEOUT,
@@ -124,6 +126,7 @@ pub struct Effects {
 pub struct Fetcher<L> {
     settings: FetcherSettings,
     partitions: BTreeMap<PartitionKey, Followed<L>>,
+    awake: Awake,
     /// How many partitions were ever added.
     added: u64,
     /// Failed connections since the last response.
@@ -172,6 +175,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         Self {
             settings,
             partitions: BTreeMap::new(),
+            awake: Awake::default(),
             added: 0,
             failures: Streak::default(),
             resumes_at: None,
@@ -193,24 +197,28 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         self.partitions.get(&key).map(|followed| (&followed.log, followed.truncations))
     }
 
+    /// The partition's position in the request of the last [`Effects::apply`], until the next step.
+    #[must_use]
+    pub fn sent(&self, key: PartitionKey) -> Option<Position> {
+        self.connection.sent_before(0, key)
+    }
+
     /// Handles an event and returns its effects.
     pub fn handle(&mut self, now: Instant, event: Event<L>) -> Effects {
         let mut effects = Effects::default();
         match event {
             Event::Follow { key, epoch, log } => effects.wake = self.follow(key, epoch, log),
-            Event::Unfollow(key) => {
-                effects.wake = self.partitions.remove(&key).is_some();
-                if self.partitions.is_empty() {
-                    self.failures.end();
-                }
-            }
+            Event::Unfollow(key) => effects.wake = self.unfollow(key),
             Event::Connected => {
                 // The tasks that waited for syncs were dropped with the previous connection.
                 self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
+                self.awake.distrust();
             }
             Event::Disconnected => effects.close = Some(Box::new(self.connection.close())),
             Event::ConnectionFailed { began } => {
                 self.connection.abandon();
+                // Without a connection, no request would ever take the unfollowed partitions off this list.
+                self.awake.visits.retain(|key, _| self.partitions.contains_key(key));
                 // Do not log the first failures: a stopped leader is replaced quickly.
                 effects.warn = self.failures.fail(now);
                 if now.since(began) > STABLE_AFTER {
@@ -268,8 +276,21 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             is_awaited: false,
         };
         self.partitions.insert(key, followed);
+        self.awake.wake(key);
         self.has_gained = true;
         true
+    }
+
+    /// Returns whether the partition was followed.
+    fn unfollow(&mut self, key: PartitionKey) -> bool {
+        let was_followed = self.partitions.remove(&key).is_some();
+        if was_followed {
+            self.awake.wake(key);
+        }
+        if self.partitions.is_empty() {
+            self.failures.end();
+        }
+        was_followed
     }
 
     /// Records a partition's outcome, and when to fetch it again.
@@ -283,6 +304,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         sent_at: Instant,
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return false };
+        self.awake.wake(key);
         followed.is_behind = matches!(outcome, FetchOutcome::Behind { .. });
         match outcome {
             FetchOutcome::Behind { from, to, high_watermark } if !self.settings.is_in_sync => {

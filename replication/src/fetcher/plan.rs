@@ -7,10 +7,11 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::log::Drive;
 use engine::rt::Instant;
 
-use super::connection::{InFlightFetch, RESPONSE_TIMEOUT};
+use super::awake::Visit;
+use super::connection::{Connection, RESPONSE_TIMEOUT};
 use super::pace::PIECE_BYTES;
-use super::session::{Position, Positions, SessionRequest};
-use super::{Fetcher, resume_by};
+use super::session::{Position, SessionRequest};
+use super::{Fetcher, FetcherSettings, Followed, resume_by};
 use crate::cores::PartitionKey;
 
 /// The caller's view of the logs at one moment.
@@ -24,6 +25,8 @@ pub trait Logs<L> {
     /// The budget of the drive that the log is on.
     fn drive(&self, log: &L) -> Arc<Drive>;
     fn state(&self, key: PartitionKey, log: &L) -> LogState;
+    /// A number that changes whenever any log fails, is truncated, or gets another role or log start offset.
+    fn changes(&self) -> u64;
 }
 
 /// The offsets of one log.
@@ -93,20 +96,21 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             return Step::Disconnect;
         }
         if self.resumes_at.is_some_and(|at| at <= now) {
-            let resumes = self.partitions.values().map(|followed| followed.resume_at);
+            let awake = self.awake.visits.keys().filter_map(|key| self.partitions.get(key));
+            let resumes = awake.map(|followed| followed.resume_at);
             self.resumes_at = resumes.filter(|at| *at > now).min();
             self.connection.has_news = true;
         }
         let mut may_send_at = self.connection.may_send_at(now);
         if may_send_at.is_some_and(|at| at <= now) {
-            let positions = self.positions(now, &logs(), await_sync);
-            // Ask again, because `positions` may have begun to wait for syncs.
+            let has_positions = self.visit_all(now, &logs(), await_sync);
+            // Ask again, because the visits may have begun to wait for syncs.
             may_send_at = self.connection.may_send_at(now);
             (self.connection.has_news, self.has_gained) = (false, false);
             if may_send_at.is_some_and(|at| at <= now) {
                 self.connection.owes_fetch = false;
-                if !positions.is_empty() {
-                    return self.send(now, positions);
+                if has_positions {
+                    return self.send(now);
                 }
             }
         }
@@ -120,7 +124,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         if self.connection.owes_fetch {
             return Vec::new();
         }
-        let marked = self.partitions.iter_mut().filter_map(|(key, followed)| {
+        let marked = self.awake.visits.keys().filter_map(|key| {
+            let followed = self.partitions.get_mut(key)?;
             let is_marked =
                 followed.resume_at <= now && std::mem::take(&mut followed.is_out_of_range);
             is_marked.then(|| (*key, followed.log.clone(), followed.epoch))
@@ -128,76 +133,105 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         marked.collect()
     }
 
-    /// The positions to fetch now. Partitions that must sync first are left out.
-    fn positions(
+    /// Finds the positions of the partitions that do not rest. Returns whether any partition can be fetched.
+    fn visit_all(
         &mut self,
         now: Instant,
         logs: &impl Logs<L>,
-        mut await_sync: impl FnMut(SyncWait<L>),
-    ) -> Positions {
-        let bytes_max = self.settings.partition_bytes_max;
-        let mut positions = Positions::new();
+        await_sync: impl FnMut(SyncWait<L>),
+    ) -> bool {
+        self.awake.check(now, logs.changes(), self.partitions.keys().copied());
         self.connection.has_left_out = false;
-        for (&key, followed) in &mut self.partitions {
-            // A failed log stays failed until the next start.
-            if followed.resume_at > now || logs.has_failed(&followed.log) {
-                continue;
-            }
-            let throttled_for = match self.settings.is_in_sync {
-                true => Duration::ZERO,
-                false => logs.throttled_for(key, &followed.log),
-            };
-            if !throttled_for.is_zero() {
-                resume_by(&mut self.resumes_at, now + throttled_for);
-                continue;
-            }
-            let LogState { log_start, log_end, synced, last_epoch, is_settled } =
-                logs.state(key, &followed.log);
-            let lags = !is_settled || synced < log_end;
-            if lags && !std::mem::replace(&mut followed.is_awaited, true) {
-                self.connection.sync_waits += 1;
-                let id = SyncId { key, generation: followed.generation };
-                await_sync(SyncWait { id, log: followed.log.clone(), synced });
-            }
-            if !is_settled || lags && (followed.is_behind || !self.connection.reads_ahead()) {
-                continue;
-            }
-            // The leader has records for the request in flight, and would send them a second time.
-            if followed.is_behind && self.connection.is_fetching(key, followed.epoch, log_end) {
-                self.connection.has_left_out = true;
-                continue;
-            }
-            if std::mem::take(&mut followed.may_be_new) && log_end == log_start {
-                let cost = logs.throttle_cost(key, &followed.log, PIECE_BYTES);
-                followed.backlog.book_first_turn(now, &logs.drive(&followed.log), cost);
-            }
-            let turn = followed.backlog.turn(now, || logs.drive(&followed.log));
-            let (turn_at, max_bytes) = turn.unwrap_or((now, bytes_max));
-            if turn_at > now {
-                resume_by(&mut self.resumes_at, turn_at);
-                continue;
-            }
-            let (epoch, max_bytes) = (followed.epoch, max_bytes.min(bytes_max));
-            let position =
-                Position { epoch, from: log_end, synced, last_epoch, log_start, max_bytes };
-            positions.insert(key, position);
+        let (settings, connection) = (self.settings, &mut self.connection);
+        let mut round =
+            Round { now, settings, logs, await_sync, connection, resumes_at: &mut self.resumes_at };
+        let mut left_out = 0;
+        for (&key, visit) in &mut self.awake.visits {
+            *visit = self.partitions.get_mut(&key).map_or(Visit::Gone, |it| round.visit(key, it));
+            left_out += usize::from(*visit == Visit::LeftOut);
         }
-        positions
+        left_out < self.partitions.len()
     }
 
-    fn send(&mut self, now: Instant, positions: Positions) -> Step<'_, L> {
+    fn send(&mut self, now: Instant) -> Step<'_, L> {
         let (connection, wait) = (&mut self.connection, self.settings.wait_ms_max);
-        let session = connection.session.next_request(&positions);
+        connection.send(now, self.awake.visits.iter().map(|(key, it)| (*key, it.position())));
+        self.awake.rest();
         // If the leader serves one request at a time, end the long poll when the next delayed partition is
         // due, so that this partition does not have to wait longer.
         let resumes = self.resumes_at.map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
         let wait = if connection.reads_ahead() { wait } else { wait.min(resumes) };
-        connection.in_flight.push_back(InFlightFetch { sent_at: now, session, positions });
         Step::Send {
-            session: &connection.in_flight.back().expect("pushed just now").session,
+            session: &connection.in_flight.back().expect("it was added just now").session,
             max_wait_ms: if connection.is_new || connection.has_left_out { 0 } else { wait },
             with_synced_offsets: connection.leader_supports_synced_offset,
+        }
+    }
+}
+
+/// What the visits for one request share.
+struct Round<'a, V, F> {
+    now: Instant,
+    settings: FetcherSettings,
+    logs: &'a V,
+    await_sync: F,
+    connection: &'a mut Connection,
+    resumes_at: &'a mut Option<Instant>,
+}
+
+impl<V, F> Round<'_, V, F> {
+    /// Decides from where to fetch a partition now. One that must sync first is left out.
+    fn visit<L: Clone>(&mut self, key: PartitionKey, followed: &mut Followed<L>) -> Visit
+    where
+        V: Logs<L>,
+        F: FnMut(SyncWait<L>),
+    {
+        let Self { now, settings, logs, .. } = *self;
+        // A failed log stays failed until the next start.
+        if followed.resume_at > now || logs.has_failed(&followed.log) {
+            return Visit::LeftOut;
+        }
+        let throttled_for = match settings.is_in_sync {
+            true => Duration::ZERO,
+            false => logs.throttled_for(key, &followed.log),
+        };
+        if !throttled_for.is_zero() {
+            resume_by(self.resumes_at, now + throttled_for);
+            return Visit::LeftOut;
+        }
+        let LogState { log_start, log_end, synced, last_epoch, is_settled } =
+            logs.state(key, &followed.log);
+        let lags = !is_settled || synced < log_end;
+        if lags && !std::mem::replace(&mut followed.is_awaited, true) {
+            self.connection.sync_waits += 1;
+            let id = SyncId { key, generation: followed.generation };
+            (self.await_sync)(SyncWait { id, log: followed.log.clone(), synced });
+        }
+        if !is_settled || lags && (followed.is_behind || !self.connection.reads_ahead()) {
+            return Visit::LeftOut;
+        }
+        // The leader has records for the request in flight, and would send them a second time.
+        if followed.is_behind && self.connection.is_fetching(key, followed.epoch, log_end) {
+            self.connection.has_left_out = true;
+            return Visit::LeftOut;
+        }
+        if std::mem::take(&mut followed.may_be_new) && log_end == log_start {
+            let cost = logs.throttle_cost(key, &followed.log, PIECE_BYTES);
+            followed.backlog.book_first_turn(now, &logs.drive(&followed.log), cost);
+        }
+        let turn = followed.backlog.turn(now, || logs.drive(&followed.log));
+        let (turn_at, max_bytes) = turn.unwrap_or((now, settings.partition_bytes_max));
+        if turn_at > now {
+            resume_by(self.resumes_at, turn_at);
+            return Visit::LeftOut;
+        }
+        let (epoch, max_bytes) = (followed.epoch, max_bytes.min(settings.partition_bytes_max));
+        let position = Position { epoch, from: log_end, synced, last_epoch, log_start, max_bytes };
+        // Outside the ISR, throttles and turns change the position without an event.
+        match settings.is_in_sync && !lags && !followed.is_behind && !followed.is_out_of_range {
+            true => Visit::Rest(position),
+            false => Visit::Fetch(position),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The follower's side of a fetch session (KIP-227), without I/O: decides which partitions an
-//! incremental request must list.
+//! The follower's side of a fetch session (KIP-227), without I/O.
 
-use cold::BTreeMap;
+use std::collections::BTreeMap;
+
 use engine::ids::{LeaderEpoch, Offset};
 
 use crate::cores::PartitionKey;
@@ -26,7 +26,7 @@ pub struct Position {
 /// The positions of all partitions to fetch from one leader.
 pub type Positions = BTreeMap<PartitionKey, Position>;
 
-/// The follower's copy of the session state that the leader holds.
+/// The session that the leader holds for this follower.
 #[derive(Debug, Default)]
 pub struct Session {
     /// The session id; 0 if there is none. While `epoch` is 0, this is the id of an old session that the next
@@ -34,7 +34,6 @@ pub struct Session {
     id: i32,
     /// The session epoch of the next request; 0 requests a new session.
     epoch: i32,
-    known: Positions,
 }
 
 /// The session fields of a Fetch request.
@@ -67,19 +66,20 @@ impl Session {
         Self { id, ..Self::default() }
     }
 
-    /// Builds the session fields of the next request, which update the leader's session to
-    /// `wanted`.
-    pub(super) fn next_request(&mut self, wanted: &Positions) -> SessionRequest {
-        let changed = wanted.iter().filter(|(key, now)| self.known.get(key) != Some(now));
-        let changed = changed.map(|(key, now)| (*key, *now)).collect();
-        let gone = self.known.keys().filter(|key| !wanted.contains_key(key));
-        let forgotten = gone.copied().collect();
-        let request = SessionRequest { id: self.id, epoch: self.epoch, changed, forgotten };
-        if self.is_open() {
-            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-            self.known.clone_from(wanted);
+    /// Builds the session fields of the next request. `changed` and `forgotten` lead from the positions of the
+    /// last request to `all`, which a request without a session lists instead.
+    pub(super) fn next_request(
+        &mut self,
+        all: &Positions,
+        changed: Positions,
+        forgotten: Vec<PartitionKey>,
+    ) -> SessionRequest {
+        let (id, epoch) = (self.id, self.epoch);
+        if !self.is_open() {
+            return SessionRequest { id, epoch, changed: all.clone(), forgotten: Vec::new() };
         }
-        request
+        self.epoch = epoch.checked_add(1).unwrap_or(1);
+        SessionRequest { id, epoch, changed, forgotten }
     }
 
     /// Handles the response to the request with the session fields `named`. `id` is the session id in the
@@ -88,7 +88,7 @@ impl Session {
         match (named.epoch, id) {
             // The leader opened no session, because its session cache is full.
             (0, 0) => *self = Self::default(),
-            (0, id) => *self = Self { id, epoch: 1, known: named.changed.clone() },
+            (0, id) => *self = Self { id, epoch: 1 },
             _ => {}
         }
     }
@@ -116,28 +116,21 @@ mod tests {
     }
 
     #[test]
-    fn a_session_names_what_is_new() {
+    fn a_request_names_all_partitions_unless_the_leader_has_a_session() {
         let mut session = Session::default();
-        let both: Positions = [(key(0), at(5)), (key(1), at(7))].into();
-        let opening = session.next_request(&both);
-        assert_eq!((opening.id, opening.epoch, opening.changed.len()), (0, 0, 2));
+        let (all, one): (Positions, Positions) =
+            ([(key(0), at(5)), (key(1), at(8))].into(), [(key(1), at(8))].into());
+        let next = |session: &mut Session| session.next_request(&all, one.clone(), vec![key(2)]);
+        let opening = next(&mut session);
+        assert_eq!((opening.id, opening.epoch, &opening.changed), (0, 0, &all));
         session.opened(0, &opening);
-        assert_eq!(
-            session.next_request(&both).changed.len(),
-            2,
-            "the leader has no room for a session"
-        );
+        assert_eq!(next(&mut session), opening, "the leader has no room for a session");
         session.opened(9, &opening);
-        let moved: Positions = [(key(0), at(5)), (key(1), at(8))].into();
-        let request = session.next_request(&moved);
-        assert_eq!((request.id, request.epoch), (9, 1));
-        assert_eq!(request.changed, [(key(1), at(8))].into());
-        let one: Positions = [(key(1), at(8))].into();
-        let request = session.next_request(&one);
-        assert_eq!((request.epoch, request.changed.len()), (2, 0));
-        assert_eq!(request.forgotten, [key(0)]);
+        for epoch in [1, 2] {
+            let (changed, forgotten) = (one.clone(), vec![key(2)]);
+            assert_eq!(next(&mut session), SessionRequest { id: 9, epoch, changed, forgotten });
+        }
         session.lost();
-        let request = session.next_request(&one);
-        assert_eq!((request.id, request.epoch, request.changed.len()), (9, 0, 1));
+        assert_eq!(next(&mut session), SessionRequest { id: 9, ..opening });
     }
 }

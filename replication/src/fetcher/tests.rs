@@ -18,6 +18,7 @@ struct View {
     log_end: i64,
     synced: i64,
     throttled_for: Duration,
+    changes: u64,
 }
 
 impl Logs<u8> for View {
@@ -40,6 +41,10 @@ impl Logs<u8> for View {
     fn state(&self, _: PartitionKey, _: &u8) -> LogState {
         let (log_end, synced) = (Offset(self.log_end), Offset(self.synced));
         LogState { log_start: Offset(0), log_end, synced, last_epoch: None, is_settled: true }
+    }
+
+    fn changes(&self) -> u64 {
+        self.changes
     }
 }
 
@@ -70,7 +75,7 @@ impl Rig {
             wait_ms_max: 500,
             backoff_max: ms(1_000),
         });
-        let view = View { log_end: 0, synced: 0, throttled_for: Duration::ZERO };
+        let view = View { log_end: 0, synced: 0, throttled_for: Duration::ZERO, changes: 0 };
         let mut rig = Self { fetcher, now: Instant::ZERO + ms(1_000), view, waits: Vec::new() };
         assert!(rig.follow(0, 1));
         rig.handle(Event::Connected);
@@ -98,6 +103,12 @@ impl Rig {
         self.handle(Event::Applied { key: key(0), outcome, sent_at: self.now }).warn
     }
 
+    /// A response has brought the first partition ten records.
+    fn append(&mut self) {
+        self.view.log_end += 10;
+        self.applied(FetchOutcome::Done);
+    }
+
     /// The oldest wait for a sync ends.
     fn end_wait(&mut self) {
         let id = self.waits.remove(0);
@@ -123,7 +134,7 @@ impl Rig {
 fn one_request_reports_a_quick_sync_and_fetches_more() {
     let appended = |bytes| {
         let mut rig = Rig::with_session(true);
-        rig.view.log_end = 10;
+        rig.append();
         rig.handle(Event::Appended { bytes });
         rig
     };
@@ -145,7 +156,7 @@ fn one_request_reports_a_quick_sync_and_fetches_more() {
 #[test]
 fn a_follower_of_kafka_fetches_only_after_its_sync() {
     let mut rig = Rig::with_session(false);
-    rig.view.log_end = 10;
+    rig.append();
     assert_eq!(
         [rig.step(), rig.step()],
         [Did::Wait(RESPONSE_TIMEOUT), Did::Wait(RESPONSE_TIMEOUT)]
@@ -159,7 +170,7 @@ fn a_follower_of_kafka_fetches_only_after_its_sync() {
 #[test]
 fn a_follower_reads_ahead_and_reports_its_sync_by_a_second_request() {
     let mut rig = Rig::with_session(true);
-    rig.view.log_end = 10;
+    rig.append();
     assert_eq!(rig.step(), Did::Send((9, 1), 500, vec![(10, 0)]));
     assert_eq!(rig.step(), Did::Wait(RESPONSE_TIMEOUT));
     rig.view.synced = 10;
@@ -188,8 +199,8 @@ fn a_second_request_does_not_fetch_a_backlog_again() {
     let mut rig = Rig::new(false);
     let respond = |rig: &mut Rig| {
         let responded = Event::Responded { session: Some(9), supports_synced_offset: true };
-        let request = rig.handle(responded).apply.expect("a request");
-        request.positions.into_keys().collect::<Vec<_>>()
+        assert!(rig.handle(responded).apply.is_some());
+        [0, 1].map(key).into_iter().filter(|it| rig.fetcher.sent(*it).is_some()).collect::<Vec<_>>()
     };
     let sent_wait = |rig: &mut Rig| {
         rig.now += ms(1);
@@ -388,6 +399,47 @@ fn the_sync_of_an_earlier_epoch_does_not_end_the_current_wait() {
     rig.end_wait();
     rig.step();
     assert_eq!(rig.waits.len(), 1, "the current wait is not begun a second time");
+}
+
+#[test]
+fn a_round_visits_only_the_partitions_that_have_changed() {
+    for partitions in [10, 1_000] {
+        let mut rig = Rig::with_session(true);
+        (1..partitions).for_each(|partition| assert!(rig.follow(partition, 1)));
+        let round = |rig: &mut Rig| {
+            let Did::Send(_, _, changed) = rig.step() else { panic!("it does not fetch") };
+            rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
+            changed.len()
+        };
+        assert_eq!(round(&mut rig), partitions as usize - 1);
+        // All logs of the rig have the same offsets, so each visited partition is sent.
+        for _ in 0..3 {
+            rig.append();
+            rig.view.synced = rig.view.log_end;
+            assert_eq!(round(&mut rig), 1);
+        }
+        assert_eq!(rig.fetcher.sent(key(7)).map(|it| it.from), Some(Offset(0)));
+        rig.view.changes += 1;
+        assert_eq!(round(&mut rig), partitions as usize - 1, "one of them may be truncated");
+        rig.handle(Event::Unfollow(key(7)));
+        assert_eq!((round(&mut rig), rig.fetcher.sent(key(7))), (0, None));
+        assert!(rig.fetcher.awake.visits.is_empty());
+    }
+}
+
+#[test]
+fn a_response_is_applied_with_the_positions_of_its_own_request() {
+    let mut rig = Rig::with_session(true);
+    rig.append();
+    rig.step();
+    rig.view.synced = 10;
+    rig.end_wait();
+    rig.now += ms(1);
+    assert_eq!(rig.step(), Did::Send((9, 2), 500, vec![(10, 10)]));
+    for synced in [0, 10] {
+        rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
+        assert_eq!(rig.fetcher.sent(key(0)).map(|it| it.synced), Some(Offset(synced)));
+    }
 }
 
 #[test]

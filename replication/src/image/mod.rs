@@ -222,6 +222,12 @@ impl Image {
         &self.acls
     }
 
+    /// The same. Two images have equal ACLs if they share this allocation.
+    #[must_use]
+    pub fn shared_acls(&self) -> &Arc<Acls> {
+        &self.acls
+    }
+
     /// SCRAM credentials.
     #[must_use]
     pub fn scram(&self) -> &ScramCredentials {

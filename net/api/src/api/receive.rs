@@ -11,7 +11,7 @@ use engine::rt::Listener;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use crate::api::fetch::watch;
+use crate::api::fetch::{rest, watch};
 use crate::api::{ApiCore, ServingFloor};
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved};
 use crate::calls::{Call, Reply, Request};
@@ -48,6 +48,7 @@ impl Receiver<Core> for Dispatcher {
             Notice::Moved(ConnectionMoved(to)) => core.conns.slots.moved(from, to),
             Notice::HungUp(BrokerHungUp(broker)) => core.controller.broker_hung_up(broker),
             Notice::FetchWatch(notice) => watch::take_notice(core, notice),
+            Notice::FetchRest(notice) => rest::take_notice(core, notice),
             Notice::Resume(owner) => {
                 core.partitions.resume(owner);
                 let serve = |ticket, request| dispatch(core, core.id(), ticket, request);

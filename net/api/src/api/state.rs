@@ -10,6 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use super::Cx;
 use super::facts::denials::Denials;
 use super::facts::meter::Meter;
+use super::fetch::rest::owner::Rests;
 use super::fetch::session::cache::Sessions;
 use super::fetch::watch::owner::Watches;
 use super::schema_ids::Validator;
@@ -45,6 +46,8 @@ pub struct ApiCore {
     pub sessions: RefCell<Sessions>,
     /// The watches that connections keep on this core's partitions.
     pub fetch_watches: Watches,
+    /// This core's partitions that rest in a fetch session.
+    pub fetch_rests: Rests,
     /// The samples from which DescribeFacts gives rates.
     pub meter: Meter,
     pub denials: Denials,
@@ -93,6 +96,7 @@ impl ApiCore {
             coordinator,
             share,
             fetch_watches: Watches::default(),
+            fetch_rests: Rests::default(),
         })
     }
 }

@@ -13,6 +13,7 @@ pub mod counts;
 pub mod facts;
 mod failure;
 pub mod fetch;
+pub mod fetch_rest;
 pub mod fetch_watch;
 pub mod groups;
 pub mod login;

@@ -71,8 +71,8 @@ pub struct Resuming {
 /// The partitions that an incremental Fetch request covers.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Resumed {
-    /// The session continues with these partitions, in this order.
-    Goes(Parts<RequestedPartition>),
+    /// The session continues with these partitions, in this order, and with those that rest.
+    Goes { requested: Parts<RequestedPartition>, has_resting: bool },
     /// The request removed the last partition, which ends the session.
     Ended,
 }
@@ -84,6 +84,10 @@ pub struct Cached {
     /// The value last sent to the client. −1 forces the partition into the next response.
     pub high_watermark: i64,
     pub log_start: i64,
+    /// The requests since the partition last changed or was offered a rest.
+    pub quiet_requests: u8,
+    /// The session epoch of that offer, or 0 if the partition has changed since.
+    pub offered_at: i32,
 }
 
 /// A session on its way to another core.

@@ -15,6 +15,7 @@ use futures_util::future::Either;
 
 use super::Core;
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, Handover};
+use crate::calls::fetch_rest::RestNotice;
 use crate::calls::fetch_watch::WatchNotice;
 use crate::calls::{Call, Reply, Request};
 use crate::core::node::Node;
@@ -58,6 +59,7 @@ pub enum Notice {
     Moved(ConnectionMoved),
     HungUp(BrokerHungUp),
     FetchWatch(WatchNotice),
+    FetchRest(RestNotice),
     /// From a core to itself: the calls for the paused partition go to this core now.
     Resume(CoreId),
     /// The first message from core 0: the node's shared state.

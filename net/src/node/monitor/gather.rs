@@ -366,6 +366,7 @@ fn load(core: &ApiCore, partitions: usize, (acks, readers): (usize, usize)) -> C
     metrics.messages_late.set(level(late));
     metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
     metrics.calls_held.set(level(core.mesh.calls_held()));
+    metrics.resting_partitions.set(level(core.fetch_rests.count()));
     metrics.fetch_watches.set(level(core.fetch_watches.count()));
     metrics.deadlines.set(level(core.deadlines.waiting()));
     metrics.ack_waiters.set(level(acks));

@@ -43,6 +43,9 @@ impl Plan {
             drop(charge);
             self.note_reported();
             self.wait(cx, found, watches.as_deref(), until).await;
+            if self.woken.is_some() {
+                Box::pin(self.add_woken(cx)).await;
+            }
         }
     }
 

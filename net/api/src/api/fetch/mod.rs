@@ -15,7 +15,8 @@
 //! If that is the connection's core, the same functions run in place.
 //! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
 //! partition, and one timer. On a node with several cores, a connection keeps those registrations
-//! between its long polls (`watch`), so that only cores with something new are called.
+//! between its long polls (`watch`), so that only cores with something new are called. A fetch session
+//! leaves its idle partitions out of the plan (`rest`).
 //!
 //! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
 //! returns early, with what it has, when a request that must not overtake it arrives, or when the
@@ -32,6 +33,7 @@ mod owner;
 pub mod plan;
 mod quorum;
 mod response;
+pub mod rest;
 pub mod session;
 mod tier;
 mod usual;
@@ -58,9 +60,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             return Reply::Close(error);
         }
         drop(frame);
-        match request.use_session(cx).await {
-            Ok(session) => plan.session = session,
-            Err(code) => return response::error_response(cx, code),
+        if let Err(code) = request.use_session(cx, &mut plan).await {
+            return response::error_response(cx, code);
         }
         plan.add_partitions(cx, &request);
     }
@@ -92,6 +93,9 @@ impl Plan {
             drop(charge);
             self.note_reported();
             self.wait(cx, found, None, until).await;
+            if self.woken.is_some() {
+                Box::pin(self.add_woken(cx)).await;
+            }
             now = cx.core.rt.now();
         }
     }

@@ -71,6 +71,7 @@ fn locate_all(
     exceeded: Option<&ReplicaThrottle>,
     results: &mut Fetched,
 ) {
+    core.metrics.partitions_fetched.add(call.parts.len() as u64);
     results.clear();
     results.resize_with(call.parts.len(), || Ok(Found::default()));
     for (part, result) in call.parts.iter().zip(results.iter_mut()) {
@@ -185,7 +186,7 @@ pub(super) fn locate_and_track_follower(
             return Ok(());
         }
     }
-    match partition.available(part.want.from, call.bound) {
+    match partition.available_up_to(part.want.from, call.bound, part.want.max_bytes) {
         Ok(available) => found.available = available,
         Err(ReadError::Remote(_)) => return locate_remote(core, &partition, part, call, found),
         Err(error) => return Err(error.code()),

@@ -2,11 +2,13 @@
 
 use std::mem::take;
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, CoreId, LeaderEpoch, TopicId};
 use engine::partition::ReadBound;
+use engine::waiters::Signal;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::list::List;
@@ -25,9 +27,7 @@ use crate::calls::Parts;
 use crate::calls::fetch::{
     FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant,
 };
-use crate::calls::sessions::{
-    RequestedPartition, Resumed, Resuming, SessionCall, SessionResponse, TopicRef,
-};
+use crate::calls::sessions::{RequestedPartition, Resumed, Resuming, TopicRef};
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
 use crate::conn::memory::{OWN_FOLLOWER_RESPONSE_BYTES, OWN_RESPONSE_BYTES};
 use crate::conn::read::Frame;
@@ -43,9 +43,6 @@ pub(super) struct Request {
     by_id: bool,
     requested: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
-    /// Whether the request has a follower's or the debugging replica id, and its principal has
-    /// CLUSTER_ACTION.
-    is_node: bool,
 }
 
 /// A request ready to be served.
@@ -61,6 +58,11 @@ pub(super) struct Plan {
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,
     pub(super) session: SessionUse,
+    /// Whether the request has a follower's or the debugging replica id, and its principal has
+    /// CLUSTER_ACTION.
+    pub(super) is_node: bool,
+    /// If the session has resting partitions, which `slots` lacks: signals that one of them has changed.
+    pub(super) woken: Option<Rc<Signal>>,
 }
 
 /// One partition of the request, and the core that owns it.
@@ -143,7 +145,7 @@ impl Request {
         plan.max_bytes = max_bytes;
         plan.max_wait = millis(request.max_wait_ms.into()).min(MAX_WAIT);
         (self.session_id, self.session_epoch) = (request.session_id, request.session_epoch);
-        (self.by_id, self.is_node) = (by_id, is_node);
+        (self.by_id, plan.is_node) = (by_id, is_node);
         if !request.forgotten_topics_data.is_empty() {
             self.forgotten = forgotten(&request.forgotten_topics_data, by_id);
         }
@@ -151,24 +153,37 @@ impl Request {
     }
 
     /// Applies the request to its fetch session. An incremental fetch gets its partitions from there.
-    pub(super) async fn use_session(&mut self, cx: &Cx) -> Result<SessionUse, ErrorCode> {
+    pub(super) async fn use_session(&mut self, cx: &Cx, plan: &mut Plan) -> Result<(), ErrorCode> {
         let (id, epoch, by_id) = (self.session_id, self.session_epoch, self.by_id);
         if matches!(epoch, OPENS | ENDS) {
             // A full fetch request closes the session that it names.
             session::close(&cx.core, id).await;
-            return Ok(if epoch == OPENS { SessionUse::Open { by_id } } else { SessionUse::None });
+            if epoch == OPENS {
+                plan.session = SessionUse::Open { by_id };
+            }
+            return Ok(());
         }
         let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
         let (changed, forgotten) = (take(&mut self.requested), take(&mut self.forgotten));
         let resuming = Resuming { id, epoch, by_id, changed, forgotten };
-        match session::send_request(&cx.core, holder, SessionCall::Resume(resuming)).await {
-            Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => self.requested = requested,
-            Ok(_) => return Ok(SessionUse::None),
-            Err(error) => return Err(error.code()),
+        let resumed = match holder == cx.core.id() {
+            true => {
+                let (now, mut sessions) = (cx.core.rt.now(), cx.core.sessions.borrow_mut());
+                sessions.resume(now, resuming, |reader| plan.continues(cx, reader))
+            }
+            false => Box::pin(session::resume_elsewhere(&cx.core, holder, resuming)).await,
+        };
+        let Resumed::Goes { requested, has_resting } = resumed.map_err(|error| error.code())?
+        else {
+            return Ok(());
+        };
+        (self.requested, plan.session) = (requested, SessionUse::Goes { id, epoch, holder });
+        if has_resting {
+            plan.woken = cx.core.sessions.borrow().woken(id);
         }
         // Reserve memory for the session's partitions, which the request does not list.
         cx.claim(self.requested.len()).await;
-        Ok(SessionUse::Goes { id, epoch, holder })
+        Ok(())
     }
 }
 
@@ -207,6 +222,8 @@ impl Plan {
             max_bytes: 0,
             max_wait: Duration::ZERO,
             session: SessionUse::None,
+            is_node: false,
+            woken: None,
         }
     }
 
@@ -215,13 +232,18 @@ impl Plan {
         if request.requested.len() > 1 {
             self.slots.reserve_exact(request.requested.len());
         }
-        resolve(cx, &request.requested, self.replica.is_some(), request.is_node, &mut self.slots);
+        self.resolve(cx, &request.requested);
         // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
         // none learns of a new leader only from the error, and nodes that read a log rely on that.
         let has_epoch = |slot: &Slot| slot.requested.want.epoch != LeaderEpoch::NONE;
         self.from_followers |= self.replica.is_none()
             && cx.version >= FROM_FOLLOWERS
             && self.slots.iter().all(has_epoch);
+    }
+
+    #[inline]
+    pub(super) fn resolve(&mut self, cx: &Cx, requested: &[RequestedPartition]) {
+        resolve(cx, requested, self.replica.is_some(), self.is_node, &mut self.slots);
     }
 
     /// The requested partitions that are on this node, each with its index in `slots` and its owner core.
@@ -338,7 +360,7 @@ impl Plan {
     pub(super) fn is_enough(&self, found: &[Result<Found, ErrorCode>]) -> bool {
         let seen = self.parts().map(|(slot, _, part)| (*part, &found[slot]));
         // Partitions that are not on this node do not end the wait for the others.
-        self.parts().next().is_none() || has_enough(seen, self.min_bytes)
+        self.parts().next().is_none() && self.woken.is_none() || has_enough(seen, self.min_bytes)
     }
 
     /// Reserves memory for the response's records, if some is free.

@@ -175,7 +175,12 @@ impl Plan {
                 )
                 .await
                 {
-                    Ok(SessionResponse::Settled(news)) => Ok((id, Some(news))),
+                    Ok(SessionResponse::Settled(news)) => {
+                        if holder == cx.core.id() && cx.core.sessions.borrow().has_offers() {
+                            self.offer_rests(cx, id);
+                        }
+                        Ok((id, Some(news)))
+                    }
                     Ok(_) => unreachable!("a Settle call gets a Settled response"),
                     Err(error) => Err(error.code()),
                 }

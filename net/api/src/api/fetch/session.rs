@@ -7,6 +7,7 @@
 //! begins. The state is in `Sessions`, without I/O; this file lets other cores reach it.
 
 pub mod cache;
+mod resting;
 
 use std::rc::{Rc, Weak};
 
@@ -16,7 +17,9 @@ use futures_util::future::join_all;
 
 use self::cache::Sessions;
 use crate::api::{ApiCore, Cx};
-use crate::calls::sessions::{SessionCall, SessionError, SessionOutcome, SessionResponse};
+use crate::calls::sessions::{
+    Resumed, Resuming, SessionCall, SessionError, SessionOutcome, SessionResponse,
+};
 use crate::core::{Core, Floor, Serve};
 
 /// The empty session cache of the core `base`, whose top layer is `me`.
@@ -26,7 +29,10 @@ pub(crate) fn new_cache(base: &Core, me: Weak<ApiCore>) -> Sessions {
         let closing = core.call(holder, SessionCall::Close(id));
         core.rt.spawn("close fetch session", closing).detach();
     });
-    Sessions::new(base.id(), base.cores(), &base.node.resources.fetch_slots, close_elsewhere)
+    let slots = &base.node.resources.fetch_slots;
+    // The simulator's topics are small, and must rest too.
+    let rests_from = if base.rt.is_simulated() { 2 } else { RESTS_FROM };
+    Sessions::new(base.id(), base.cores(), slots, close_elsewhere).with_rests_from(rests_from)
 }
 
 /// Sends `call` to `holder`, the core that holds its session.
@@ -40,6 +46,18 @@ pub(super) async fn send_request(
     }
     // A core that does not respond has lost its sessions.
     core.call(holder, call).await.unwrap_or(Err(SessionError::NotFound))
+}
+
+/// Continues a session that could not be brought from core `holder`.
+pub(super) async fn resume_elsewhere(
+    core: &Rc<ApiCore>,
+    holder: CoreId,
+    resuming: Resuming,
+) -> Result<Resumed, SessionError> {
+    match send_request(core, holder, SessionCall::Resume(resuming)).await? {
+        SessionResponse::Resumed(resumed) => Ok(resumed),
+        _ => unreachable!("a Resume call gets a Resumed response"),
+    }
 }
 
 /// The core that holds session `id`, after an attempt to bring the session to the connection's core.
@@ -107,7 +125,8 @@ fn serve_call(core: &ApiCore, call: SessionCall) -> SessionOutcome {
         }
         SessionCall::Take { id, epoch } => sessions.take(id, epoch).map(SessionResponse::Taken),
         SessionCall::Resume(resuming) => {
-            sessions.resume(core.rt.now(), resuming).map(SessionResponse::Resumed)
+            // A request on another core could not wait for resting partitions.
+            sessions.resume(core.rt.now(), resuming, |_| false).map(SessionResponse::Resumed)
         }
         SessionCall::Settle { id, epoch, said } => {
             sessions.settle(id, epoch, &said).map(SessionResponse::Settled)
@@ -120,3 +139,6 @@ fn opener(id: i32, cores: usize) -> Option<CoreId> {
     let id = usize::try_from(id).ok().filter(|&id| id > 0)?;
     u16::try_from(id % cores).ok().map(CoreId)
 }
+
+/// In a smaller session, waking a partition costs more than visiting the idle ones.
+const RESTS_FROM: usize = 16;

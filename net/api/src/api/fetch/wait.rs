@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use engine::ids::CoreId;
 use engine::partition::{Partition, ReadBound, ReadSpec};
@@ -49,7 +49,9 @@ impl Plan {
             };
             let mut timer = cx.core.rt.sleep_until(deadline);
             return poll_fn(|task| {
-                let has_ended = Pin::new(&mut readable).poll(task).is_ready() || cx.is_hurried();
+                let has_ended = Pin::new(&mut readable).poll(task).is_ready()
+                    || self.has_woken(task)
+                    || cx.is_hurried();
                 if has_ended { Poll::Ready(()) } else { Pin::new(&mut timer).poll(task) }
             })
             .await;
@@ -70,10 +72,16 @@ impl Plan {
             let has_ended = here.as_mut().as_pin_mut().is_some_and(|it| it.poll(task).is_ready())
                 || others.as_mut().is_some_and(|it| it.poll_next_unpin(task).is_ready())
                 || watches.is_some_and(|it| it.poll_ended(task).is_ready())
+                || self.has_woken(task)
                 || cx.is_hurried();
             if has_ended { Poll::Ready(()) } else { timer.as_mut().poll(task) }
         })
         .await;
+    }
+
+    #[inline]
+    fn has_woken(&self, task: &Context<'_>) -> bool {
+        self.woken.as_ref().is_some_and(|signal| signal.poll_raised(task).is_ready())
     }
 
     /// The only partition, if it is on this core and its first new record ends the wait. There are then no
@@ -210,7 +218,7 @@ async fn await_partition(core: &ApiCore, wait: &FetchWait, part: &WaitPart, left
         let Some(current) = served(core, wait, part) else { return };
         partition = current;
         // This also ends the wait for a download.
-        let Ok(bytes) = partition.available(part.end, up_to) else { return };
+        let Ok(bytes) = partition.available_up_to(part.end, up_to, part.room) else { return };
         // Woken without new data: the partition's state has changed.
         if bytes == 0 || epoch != partition.leader_epoch() {
             return;

@@ -322,7 +322,7 @@ fn settings(core: &Core, key: PartitionKey) -> IsrSettings {
         me: core.node.id,
         topic: key.topic,
         partition: key.partition,
-        // A repeated fetch reaches a quiet core only once in `repeat_interval`. Without this allowance, a
+        // A repeated fetch reaches an idle partition only once in `repeat_interval`. Without this allowance, a
         // follower that keeps fetching could leave the ISR.
         lag_max: lag_max(core) + repeat_interval(core),
         plant: core.rt.planted(Plant::EarlyIsr).then_some(Plant::EarlyIsr),
@@ -340,13 +340,9 @@ pub(super) fn tick_interval(core: &Core) -> Duration {
     lag_max(core) / 2 - repeat_interval(core)
 }
 
-/// For how long after a follower's fetch the connection's core may keep repetitions of it from the owner
-/// core.
+/// For how long after a follower's fetch its repetitions may be kept from an idle partition's ISR.
 pub fn repeat_interval(core: &Core) -> Duration {
-    match core.cores() {
-        1 => Duration::ZERO,
-        _ => (lag_max(core) / 10).min(silence(core) / 3),
-    }
+    (lag_max(core) / 10).min(silence(core) / 3)
 }
 
 /// How long a follower must be silent to count as unreachable. Shorter than the session timeout, because its

@@ -3,14 +3,20 @@
 //! Their slots belong to the node: [`FetchSlots`] decides which session may open, and which one gives way. A
 //! client without a session lists every partition in each request.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::ids::CoreId;
 use engine::rt::Instant;
+use engine::waiters::Signal;
 
+use super::resting::Resting;
+use crate::api::fetch::rest::Reader;
 use crate::calls::Parts;
+use crate::calls::fetch_rest::{Offer, ReadyList};
+use crate::calls::fetch_watch::WatchId;
 use crate::calls::sessions::{
     Cached, MovedSession, Opening, PartitionStatus, RequestedPartition, Resumed, Resuming,
     SessionError, TopicRef,
@@ -25,6 +31,12 @@ pub struct Sessions {
     /// Has another core close a session that a new one here has evicted.
     close_elsewhere: Box<dyn Fn(Evicted)>,
     by_id: BTreeMap<i32, Session>,
+    /// The partitions of smaller sessions never rest.
+    rests_from: usize,
+    /// The partitions that the last [`Sessions::settle`] has found quiet, with their indexes in its request.
+    offers: Vec<(usize, Offer)>,
+    /// How many ready lists this core has made.
+    lists: u64,
 }
 
 struct Session {
@@ -34,10 +46,14 @@ struct Session {
     /// The session epoch that the next request must have.
     epoch: i32,
     /// Partitions in the order in which they are served. A partition that returned records goes to
-    /// the end.
+    /// the end. Those that rest are missing.
     order: BTreeMap<u64, Cached>,
+    resting: Option<Box<Resting>>,
     places: BTreeMap<(TopicRef, i32), u64>,
     next_place: u64,
+    /// When a request last counted towards [`QUIET_REQUESTS`], and whether that is the present one.
+    counted_at: Instant,
+    is_counted: bool,
 }
 
 impl Sessions {
@@ -48,7 +64,22 @@ impl Sessions {
         slots: &Arc<FetchSlots>,
         close_elsewhere: Box<dyn Fn(Evicted)>,
     ) -> Self {
-        Self { core, cores, slots: Arc::clone(slots), close_elsewhere, by_id: BTreeMap::new() }
+        let (slots, by_id, offers) = (Arc::clone(slots), BTreeMap::new(), Vec::new());
+        Self {
+            core,
+            cores,
+            slots,
+            close_elsewhere,
+            by_id,
+            rests_from: usize::MAX,
+            offers,
+            lists: 0,
+        }
+    }
+
+    /// Lets the idle partitions of sessions with at least so many `partitions` rest.
+    pub(super) fn with_rests_from(self, partitions: usize) -> Self {
+        Self { rests_from: partitions, ..self }
     }
 
     /// The number of sessions.
@@ -90,11 +121,12 @@ impl Sessions {
     }
 
     /// Applies an incremental request's changes to its session, and returns the partitions to
-    /// fetch.
+    /// fetch. Resting partitions wake unless the request `continues` their reader.
     pub(crate) fn resume(
         &mut self,
         now: Instant,
         resuming: Resuming,
+        continues: impl FnOnce(&Reader) -> bool,
     ) -> Result<Resumed, SessionError> {
         let Resuming { id, epoch, by_id, changed, forgotten } = resuming;
         let session = self.by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
@@ -104,26 +136,72 @@ impl Sessions {
         if session.by_id != by_id {
             return Err(SessionError::TopicIds);
         }
+        if session.resting.as_ref().is_some_and(|resting| !continues(&resting.reader)) {
+            session.wake_all();
+        }
         for requested in changed {
             session.put(requested, None);
         }
         for place in &forgotten {
             session.forget(place);
         }
-        if session.order.is_empty() {
+        if session.places.is_empty() {
             self.close(id);
             return Ok(Resumed::Ended);
         }
         let Slot { partitions, used, .. } = session.slot;
-        if partitions != session.order.len() || now.since(used) >= UPDATE_INTERVAL {
-            session.slot = Slot { partitions: session.order.len(), used: now, ..session.slot };
+        if partitions != session.places.len() || now.since(used) >= UPDATE_INTERVAL {
+            session.slot = Slot { partitions: session.places.len(), used: now, ..session.slot };
             if !self.slots.update(id, session.slot) {
                 self.by_id.remove(&id);
                 return Err(SessionError::NotFound);
             }
         }
         session.epoch = next_epoch(session.epoch);
-        Ok(Resumed::Goes(session.order.values().map(|cached| cached.requested.clone()).collect()))
+        session.is_counted = now.since(session.counted_at) >= QUIET_INTERVAL;
+        if session.is_counted {
+            session.counted_at = now;
+        }
+        let has_resting = session.resting.is_some() && session.begin_request();
+        let requested = session.order.values().map(|cached| cached.requested.clone()).collect();
+        Ok(Resumed::Goes { requested, has_resting })
+    }
+
+    /// The signal that a resting partition of the session has changed.
+    pub(crate) fn woken(&self, id: i32) -> Option<Rc<Signal>> {
+        Some(Rc::clone(&self.by_id.get(&id)?.resting.as_ref()?.woken))
+    }
+
+    /// Raises that signal.
+    pub(crate) fn signal(&self, id: i32) {
+        self.woken(id).inspect(|signal| signal.raise());
+    }
+
+    /// Adds the partitions that have woken to the request at `epoch`, behind its others, and returns them.
+    pub(crate) fn add_woken(&mut self, id: i32, epoch: i32) -> Vec<RequestedPartition> {
+        let session = self.by_id.get_mut(&id).filter(|it| it.epoch == next_epoch(epoch));
+        let Some(session) = session else { return Vec::new() };
+        let first = session.next_place;
+        session.append_woken();
+        session.order.range(first..).map(|(_, cached)| cached.requested.clone()).collect()
+    }
+
+    /// Whether the last [`Sessions::settle`] has found partitions that may rest.
+    pub(crate) fn has_offers(&self) -> bool {
+        !self.offers.is_empty()
+    }
+
+    /// Those partitions, and the ready list of their session `id`.
+    pub(crate) fn take_offers(
+        &mut self,
+        id: i32,
+        reader: impl FnOnce() -> Reader,
+    ) -> Option<(Arc<ReadyList>, Vec<(usize, Offer)>)> {
+        let resting = self.by_id.get_mut(&id)?.resting.get_or_insert_with(|| {
+            self.lists += 1;
+            Box::new(Resting::new(WatchId { core: self.core, number: self.lists }, id, reader()))
+        });
+        Some((Arc::clone(&resting.list), std::mem::take(&mut self.offers)))
     }
 
     /// Records the results of the request at `epoch`, given in the partition order that `resume`
@@ -141,6 +219,10 @@ impl Sessions {
         let results = session.order.values_mut().zip(status);
         let mut news = Parts::with_capacity(status.len());
         news.extend(results.map(|(cached, status)| update_status(cached, *status)));
+        self.offers.clear();
+        if session.places.len() >= self.rests_from {
+            session.find_quiet(epoch, &news, &mut self.offers);
+        }
         // If all partitions have records, or none, the order stays.
         if !status.is_sorted_by_key(|status| status.records) {
             session.serve_last(status);
@@ -164,8 +246,9 @@ impl Sessions {
         if self.by_id.get(&id).is_some_and(|it| it.epoch != epoch) {
             return Ok(None);
         }
-        let Session { slot: Slot { of_replica, created, .. }, by_id, epoch, order, .. } =
-            self.by_id.remove(&id).ok_or(SessionError::NotFound)?;
+        let mut session = self.by_id.remove(&id).ok_or(SessionError::NotFound)?;
+        session.wake_all();
+        let Session { slot: Slot { of_replica, created, .. }, by_id, epoch, order, .. } = session;
         let parts = order.into_values().collect();
         Ok(Some(Box::new(MovedSession { id, of_replica, by_id, created, epoch, parts })))
     }
@@ -196,22 +279,39 @@ impl Sessions {
 impl Session {
     fn new(slot: Slot, by_id: bool) -> Self {
         let (order, places) = (BTreeMap::new(), BTreeMap::new());
-        Self { slot, by_id, epoch: 1, order, places, next_place: 0 }
+        Self {
+            slot,
+            by_id,
+            epoch: 1,
+            order,
+            resting: None,
+            places,
+            next_place: 0,
+            counted_at: slot.used,
+            is_counted: false,
+        }
     }
 
     /// Adds a partition, or changes its parameters.
     fn put(&mut self, requested: RequestedPartition, status: Option<PartitionStatus>) {
         let key = (requested.topic.clone(), requested.partition);
         if let Some(place) = self.places.get(&key) {
-            let cached = self.order.get_mut(place).expect("every entry of `places` is in `order`");
-            cached.requested.want = requested.want;
+            if let Some(resting) = &mut self.resting {
+                self.order.extend(resting.partitions.remove(place).map(|cached| (*place, cached)));
+            }
+            let cached = self.order.get_mut(place).expect("a partition rests or is in `order`");
+            (cached.requested.want, cached.quiet_requests, cached.offered_at) =
+                (requested.want, 0, 0);
             return;
         }
         let (high_watermark, log_start) = match status {
             Some(status) if !status.failed => (status.high_watermark, status.log_start),
             _ => (-1, -1),
         };
-        self.append(key, Cached { requested, high_watermark, log_start });
+        self.append(
+            key,
+            Cached { requested, high_watermark, log_start, quiet_requests: 0, offered_at: 0 },
+        );
     }
 
     fn append(&mut self, key: (TopicRef, i32), cached: Cached) {
@@ -221,8 +321,52 @@ impl Session {
     }
 
     fn forget(&mut self, key: &(TopicRef, i32)) {
-        if let Some(place) = self.places.remove(key) {
-            self.order.remove(&place);
+        let Some(place) = self.places.remove(key) else { return };
+        // Only the end of the ready list keeps an owner core from repeating a follower's offsets.
+        if self.order.get(&place).is_none_or(|cached| cached.offered_at != 0) {
+            self.wake_all();
+        }
+        self.order.remove(&place);
+    }
+
+    /// Updates which partitions rest, before a request. Returns whether any does.
+    fn begin_request(&mut self) -> bool {
+        self.append_woken();
+        self.resting.as_mut().is_some_and(|resting| {
+            resting.begin_request(&mut self.order);
+            !resting.partitions.is_empty()
+        })
+    }
+
+    fn append_woken(&mut self) {
+        let woken = self.resting.as_mut().map(|resting| resting.take_woken(&mut self.order));
+        for cached in woken.into_iter().flatten() {
+            let key = (cached.requested.topic.clone(), cached.requested.partition);
+            self.append(key, Cached { quiet_requests: 0, offered_at: 0, ..cached });
+        }
+    }
+
+    #[cold]
+    fn wake_all(&mut self) {
+        let Some(resting) = self.resting.take() else { return };
+        self.order.extend(resting.partitions);
+        for cached in self.order.values_mut() {
+            (cached.quiet_requests, cached.offered_at) = (0, 0);
+        }
+    }
+
+    /// Adds the partitions to `offers` that have had no `news` for long enough.
+    fn find_quiet(&mut self, epoch: i32, news: &[bool], offers: &mut Vec<(usize, Offer)>) {
+        for (slot, ((place, cached), has_news)) in self.order.iter_mut().zip(news).enumerate() {
+            if *has_news {
+                (cached.quiet_requests, cached.offered_at) = (0, 0);
+            } else if cached.quiet_requests < QUIET_REQUESTS {
+                cached.quiet_requests += u8::from(self.is_counted);
+            } else if offers.len() < OFFERS_MAX {
+                (cached.quiet_requests, cached.offered_at) = (0, epoch);
+                let Cached { high_watermark, log_start, .. } = *cached;
+                offers.push((slot, Offer { place: *place, epoch, high_watermark, log_start }));
+            }
         }
     }
 
@@ -256,6 +400,13 @@ fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
+/// A partition is offered a rest after so many requests without news, which cost about as much as the rest.
+const QUIET_REQUESTS: u8 = 8;
+/// Requests that follow each other more closely count as one. A rest costs messages between cores, which a
+/// partition with several records a second would pay for each of them.
+const QUIET_INTERVAL: Duration = Duration::from_millis(125);
+/// The offers of one request. An owner core checks them in one step.
+const OFFERS_MAX: usize = 1_024;
 /// How often the node's slots learn that a session is still in use.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 

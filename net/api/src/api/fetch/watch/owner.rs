@@ -148,7 +148,7 @@ fn start(
 }
 
 /// The partition, if the result of its check can only change together with the partition's offsets or state.
-fn watchable(
+pub(in crate::api::fetch) fn watchable(
     core: &ApiCore,
     call: &FetchCall,
     part: &FetchPart,

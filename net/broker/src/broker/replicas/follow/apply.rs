@@ -99,7 +99,7 @@ impl FetcherTask {
                 let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
                 let state = self.state.borrow();
                 if let (Some((Log(partition), truncations)), Some(sent)) =
-                    (state.log(key), request.positions.get(&key))
+                    (state.log(key), state.sent(key))
                 {
                     let partition = Rc::clone(partition);
                     drop(state);
@@ -130,10 +130,8 @@ impl FetcherTask {
         let outcomes = join_all(applying).await;
         let now = core.rt.now();
         for (key, applied) in outcomes {
-            if let Err(Failed::Rejected(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE)) = applied
-                && let Some(sent) = request.positions.get(&key)
-            {
-                self.join_from_remote(core, key, *sent);
+            if let Err(Failed::Rejected(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE)) = applied {
+                self.join_from_remote(core, key);
             }
             self.note(core, key, applied, request.sent_at, now);
         }
@@ -141,8 +139,9 @@ impl FetcherTask {
         Ok(())
     }
 
-    /// Begins a join, unless the log has changed since the request was `sent`.
-    fn join_from_remote(&self, core: &Rc<BrokerCore>, key: PartitionKey, sent: Position) {
+    /// Begins a join, unless the log has changed since the request was sent.
+    fn join_from_remote(&self, core: &Rc<BrokerCore>, key: PartitionKey) {
+        let Some(sent) = self.state.borrow().sent(key) else { return };
         let log = self.state.borrow().log(key).map(|(Log(partition), _)| Rc::clone(partition));
         let is_due = |it: &Rc<Partition>| {
             it.is_tiered() && (it.leader_epoch(), it.offsets().log_end) == (sent.epoch, sent.from)
@@ -324,14 +323,14 @@ fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
 
 async fn apply_partition(
     partition: Rc<Partition>,
-    sent: &Position,
+    sent: Position,
     truncations: Truncations,
     reported: Reported,
     records: ReceivedRecords,
 ) -> Applied {
     if partition.doubts_last_batch() && reported.diverging.is_none() {
         if let Some(outcome) =
-            outcome_without_comparison(&partition, sent, reported.code, records.bytes())
+            outcome_without_comparison(&partition, &sent, reported.code, records.bytes())
         {
             return outcome;
         }

@@ -87,6 +87,10 @@ impl Logs<Log> for LogView<'_> {
             is_settled: partition.is_settled(),
         }
     }
+
+    fn changes(&self) -> u64 {
+        self.core.engine.state_changes.get()
+    }
 }
 
 /// Resolves when the log is synced, or its new role is in effect.

@@ -34,6 +34,18 @@ fn request(id: i32, epoch: i32) -> Resuming {
     Resuming { id, epoch, by_id: false, changed: Parts::new(), forgotten: Vec::new() }
 }
 
+fn resume(
+    sessions: &mut Sessions,
+    now: Instant,
+    request: Resuming,
+) -> Result<Resumed, SessionError> {
+    sessions.resume(now, request, |_| true)
+}
+
+fn goes_with(requested: Parts<RequestedPartition>) -> Resumed {
+    Resumed::Goes { requested, has_resting: false }
+}
+
 fn at(seconds: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(seconds)
 }
@@ -76,10 +88,10 @@ fn an_id_names_its_core() {
 fn only_changed_partitions_are_sent_again() {
     let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(3), random).expect("room");
-    let goes = sessions.resume(at(1), request(id, 1));
+    let goes = resume(&mut sessions, at(1), request(id, 1));
     assert_eq!(
         goes,
-        Ok(Resumed::Goes(vec![requested("t", 0), requested("t", 1), requested("t", 2)].into()))
+        Ok(goes_with(vec![requested("t", 0), requested("t", 1), requested("t", 2)].into()))
     );
     let records = PartitionStatus { records: true, ..status_of(7) };
     assert_eq!(
@@ -87,10 +99,10 @@ fn only_changed_partitions_are_sent_again() {
         Ok(vec![true, false, true].into())
     );
     // A partition that returned records is served last.
-    let goes = sessions.resume(at(2), request(id, 2));
+    let goes = resume(&mut sessions, at(2), request(id, 2));
     assert_eq!(
         goes,
-        Ok(Resumed::Goes(vec![requested("t", 1), requested("t", 2), requested("t", 0)].into()))
+        Ok(goes_with(vec![requested("t", 1), requested("t", 2), requested("t", 0)].into()))
     );
     assert_eq!(
         sessions.settle(id, 2, &[status_of(0), status_of(5), status_of(7)]),
@@ -103,14 +115,14 @@ fn partitions_with_records_go_last_and_move_only_if_they_must() {
     for mask in 0..8_i32 {
         let (mut sessions, random) = sessions(1);
         let id = sessions.open(at(0), of(3), random).expect("room");
-        sessions.resume(at(1), request(id, 1)).expect("goes on");
+        resume(&mut sessions, at(1), request(id, 1)).expect("goes on");
         let has_records = |partition: i32| mask & (1 << partition) != 0;
         let mut order = [0, 1, 2];
         let status = order.map(|it| PartitionStatus { records: has_records(it), ..status_of(0) });
         sessions.settle(id, 1, &status).expect("goes on");
         order.sort_by_key(|it| has_records(*it));
         let expected = order.iter().map(|it| requested("t", *it)).collect();
-        assert_eq!(sessions.resume(at(2), request(id, 2)), Ok(Resumed::Goes(expected)));
+        assert_eq!(resume(&mut sessions, at(2), request(id, 2)), Ok(goes_with(expected)));
         assert_eq!(sessions.by_id.get(&id).expect("open").next_place == 3, order == [0, 1, 2]);
     }
 }
@@ -123,7 +135,7 @@ fn after_an_error_a_partition_is_sent_again() {
     for (epoch, (said, news)) in
         (1..).zip([(failed, true), (status_of(0), true), (status_of(0), false)])
     {
-        sessions.resume(at(1), request(id, epoch)).expect("goes on");
+        resume(&mut sessions, at(1), request(id, epoch)).expect("goes on");
         assert_eq!(sessions.settle(id, epoch, &[said]), Ok(vec![news].into()), "epoch {epoch}");
     }
 }
@@ -136,14 +148,14 @@ fn requests_change_what_is_read() {
     moved.want.from = Offset(9);
     let forgotten = vec![(requested("t", 0).topic, 0)];
     let changed = vec![moved.clone(), requested("u", 5)].into();
-    let resumed = sessions.resume(at(1), Resuming { changed, forgotten, ..request(id, 1) });
-    assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, requested("u", 5)].into())));
+    let resumed = resume(&mut sessions, at(1), Resuming { changed, forgotten, ..request(id, 1) });
+    assert_eq!(resumed, Ok(goes_with(vec![moved, requested("u", 5)].into())));
     // A newly added partition is always included in the response.
     assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true].into()));
     let forgotten = vec![(requested("t", 0).topic, 1), (requested("u", 0).topic, 5)];
-    let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
+    let resumed = resume(&mut sessions, at(2), Resuming { forgotten, ..request(id, 2) });
     assert_eq!(resumed, Ok(Resumed::Ended));
-    assert_eq!(sessions.resume(at(3), request(id, 3)), Err(SessionError::NotFound));
+    assert_eq!(resume(&mut sessions, at(3), request(id, 3)), Err(SessionError::NotFound));
     assert_eq!(sessions.slots.usage(), (0, 0));
 }
 
@@ -151,12 +163,18 @@ fn requests_change_what_is_read() {
 fn requests_that_do_not_match_their_session_are_rejected() {
     let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(1), random).expect("room");
-    assert_eq!(sessions.resume(at(1), request(id + 3, 1)), Err(SessionError::NotFound));
-    assert_eq!(sessions.resume(at(1), request(id, 2)), Err(SessionError::Epoch { current: 1 }));
+    assert_eq!(resume(&mut sessions, at(1), request(id + 3, 1)), Err(SessionError::NotFound));
+    assert_eq!(
+        resume(&mut sessions, at(1), request(id, 2)),
+        Err(SessionError::Epoch { current: 1 })
+    );
     let by_id = Resuming { by_id: true, ..request(id, 1) };
-    assert_eq!(sessions.resume(at(1), by_id), Err(SessionError::TopicIds));
-    sessions.resume(at(1), request(id, 1)).expect("goes on");
-    assert_eq!(sessions.resume(at(1), request(id, 1)), Err(SessionError::Epoch { current: 2 }));
+    assert_eq!(resume(&mut sessions, at(1), by_id), Err(SessionError::TopicIds));
+    resume(&mut sessions, at(1), request(id, 1)).expect("goes on");
+    assert_eq!(
+        resume(&mut sessions, at(1), request(id, 1)),
+        Err(SessionError::Epoch { current: 2 })
+    );
     sessions.close(id);
     assert_eq!(sessions.settle(id, 1, &[status_of(0)]), Err(SessionError::NotFound));
     assert_eq!(next_epoch(i32::MAX), 1);
@@ -167,11 +185,11 @@ fn idle_sessions_give_way_to_any_other() {
     let (mut sessions, mut random) = sessions(2);
     let idle = sessions.open(at(0), of(9), &mut random).expect("room");
     let busy = sessions.open(at(0), of(9), &mut random).expect("room");
-    sessions.resume(at(100), request(busy, 1)).expect("goes on");
+    resume(&mut sessions, at(100), request(busy, 1)).expect("goes on");
     assert_eq!(sessions.open(at(120), of(1), &mut random), None, "not idle for long enough");
     assert!(sessions.open(at(121), of(1), &mut random).is_some());
-    assert_eq!(sessions.resume(at(121), request(idle, 1)), Err(SessionError::NotFound));
-    assert!(sessions.resume(at(121), request(busy, 2)).is_ok());
+    assert_eq!(resume(&mut sessions, at(121), request(idle, 1)), Err(SessionError::NotFound));
+    assert!(resume(&mut sessions, at(121), request(busy, 2)).is_ok());
 }
 
 #[test]
@@ -179,7 +197,7 @@ fn small_old_sessions_give_way_to_larger_ones() {
     let (mut sessions, mut random) = sessions(1);
     let small = sessions.open(at(0), of(2), &mut random).expect("room");
     for (epoch, second) in (1..).zip([100, 200]) {
-        sessions.resume(at(second), request(small, epoch)).expect("goes on");
+        resume(&mut sessions, at(second), request(small, epoch)).expect("goes on");
     }
     assert_eq!(sessions.open(at(201), of(2), &mut random), None, "not larger");
     assert!(sessions.open(at(201), of(3), &mut random).is_some());
@@ -202,7 +220,7 @@ fn partitions_are_bounded() {
     let id = sessions.open(at(0), of(most), &mut random).expect("room");
     assert_eq!(sessions.open(at(0), of(1), &mut random), None);
     let changed = vec![requested("u", 0)].into();
-    let resumed = sessions.resume(at(1), Resuming { changed, ..request(id, 1) });
+    let resumed = resume(&mut sessions, at(1), Resuming { changed, ..request(id, 1) });
     assert_eq!(resumed, Err(SessionError::NotFound), "it goes on without a session");
     assert_eq!(sessions.slots.usage(), (0, 0));
 }
@@ -212,7 +230,7 @@ fn a_session_moves_with_its_state_and_its_slot() {
     let (mut from, mut random) = sessions(1);
     let (mut to, _) = beside(&from);
     let id = from.open(at(0), of(2), &mut random).expect("room");
-    assert!(from.resume(at(1), request(id, 1)).is_ok());
+    assert!(resume(&mut from, at(1), request(id, 1)).is_ok());
     let with_records = PartitionStatus { records: true, ..status_of(7) };
     assert_eq!(from.settle(id, 1, &[with_records, status_of(0)]), Ok(vec![true, false].into()));
     assert_eq!(from.take(id, 1), Ok(None), "a late request");
@@ -221,7 +239,7 @@ fn a_session_moves_with_its_state_and_its_slot() {
     assert_eq!((from.len(), to.len(), to.slots.usage()), (0, 1, (1, 2)));
     assert_eq!(from.take(id, 2), Err(SessionError::NotFound));
     let order = vec![requested("t", 1), requested("t", 0)].into();
-    assert_eq!(to.resume(at(3), request(id, 2)), Ok(Resumed::Goes(order)));
+    assert_eq!(resume(&mut to, at(3), request(id, 2)), Ok(goes_with(order)));
     assert_eq!(to.settle(id, 2, &[status_of(0), status_of(7)]), Ok(vec![false, false].into()));
 }
 
@@ -233,7 +251,7 @@ fn a_session_evicts_one_of_another_core() {
     assert_eq!(second.open(at(1), of(1), &mut random), None, "the slots belong to the node");
     assert!(second.open(at(121), of(1), &mut random).is_some());
     assert_eq!(*closed.borrow(), [(CoreId(1), idle)]);
-    assert_eq!(first.resume(at(121), request(idle, 1)), Err(SessionError::NotFound));
+    assert_eq!(resume(&mut first, at(121), request(idle, 1)), Err(SessionError::NotFound));
     assert_eq!((first.len(), second.slots.usage()), (0, (1, 1)));
 }
 

@@ -1,0 +1,70 @@
+//! The session's end of [resting partitions](crate::api::fetch::rest).
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+
+use cold::BTreeMap;
+use engine::waiters::Signal;
+
+use crate::api::fetch::rest::Reader;
+use crate::calls::fetch_rest::{Offer, ReadyList, RestNews};
+use crate::calls::fetch_watch::WatchId;
+use crate::calls::sessions::Cached;
+
+/// The resting partitions of one session. The owner cores notice when it is dropped.
+pub(super) struct Resting {
+    pub(super) reader: Reader,
+    pub(super) list: Arc<ReadyList>,
+    news: flume::Receiver<(Offer, RestNews)>,
+    /// By their places in the session's order.
+    pub(super) partitions: BTreeMap<u64, Cached>,
+    /// Offers that were accepted during a request. Their partitions are part of it until it ends.
+    accepted: Vec<Offer>,
+    pub(super) woken: Rc<Signal>,
+}
+
+impl Resting {
+    pub(super) fn new(id: WatchId, session: i32, reader: Reader) -> Self {
+        let (sender, news) = flume::unbounded();
+        let list = Arc::new(ReadyList {
+            id,
+            session,
+            news: sender,
+            is_signalled: false.into(),
+            requests: 0.into(),
+            offers_in_flight: 0.into(),
+        });
+        let (partitions, accepted) = (BTreeMap::new(), Vec::new());
+        Self { reader, list, news, partitions, accepted, woken: Rc::default() }
+    }
+
+    /// Reads the owner cores' news. Returns the partitions that rest no longer. `awake` has the others.
+    pub(super) fn take_woken(&mut self, awake: &mut BTreeMap<u64, Cached>) -> Vec<Cached> {
+        // First, so that a later change sends another notice.
+        self.list.is_signalled.swap(false, AcqRel);
+        let mut woken = Vec::new();
+        while let Ok((offer, news)) = self.news.try_recv() {
+            let is_current = |it: &Cached| it.offered_at == offer.epoch;
+            if news == RestNews::Accepted {
+                self.accepted.push(offer);
+            } else if self.partitions.get(&offer.place).is_some_and(is_current) {
+                woken.extend(self.partitions.remove(&offer.place));
+            } else if let Some(cached) = awake.get_mut(&offer.place).filter(|it| is_current(it)) {
+                cached.offered_at = 0;
+            }
+        }
+        woken
+    }
+
+    /// Called before each request: moves the partitions whose offers still hold from `awake` to here.
+    pub(super) fn begin_request(&mut self, awake: &mut BTreeMap<u64, Cached>) {
+        self.list.requests.fetch_add(1, Relaxed);
+        self.woken.reset();
+        for Offer { place, epoch, .. } in std::mem::take(&mut self.accepted) {
+            if awake.get(&place).is_some_and(|it| it.offered_at == epoch) {
+                self.partitions.extend(awake.remove(&place).map(|cached| (place, cached)));
+            }
+        }
+    }
+}
