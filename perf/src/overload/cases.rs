@@ -31,6 +31,13 @@ pub(super) struct Trial<'a> {
     clock: Clock,
 }
 
+/// The faster of the closed loops.
+#[derive(Clone, Copy)]
+struct Highest {
+    rate: f64,
+    depth: usize,
+}
+
 impl<'a> Trial<'a> {
     pub(super) fn new(
         plan: &'a Plan,
@@ -49,49 +56,68 @@ impl<'a> Trial<'a> {
         let mut producers = self.producers(&topic, self.plan.connections, BATCH)?;
         // This creates the topic of offsets, which every step should have beside it.
         self.control.find_coordinator(GROUP)?;
-        let highest = self.highest_rate(&mut producers, warmup)?;
+        let mut highest = self.highest_rate(&mut producers, warmup)?;
         if self.plan.cases.contains(&Case::Rate) {
             // It joins only now, because its session would not outlast a JVM's warm-up.
             producers.set_pace(None, 0);
             let bystander = Bystander::join(&mut self.control, &topic)?;
-            self.offer_more(&mut producers, bystander, highest);
+            highest.rate = self.offer_more(&mut producers, bystander, highest);
         }
+        self.round.set(Figure::Highest, highest.rate);
         if self.plan.cases.contains(&Case::Pause) {
-            self.pause(&mut producers, highest)?;
+            self.pause(&mut producers, highest.rate)?;
         }
         (self.say)("waiting for the last responses");
         self.count_failures(producers.end(DRAIN)?.1);
         Ok(())
     }
 
-    fn highest_rate(&mut self, producers: &mut Producers, warmup: Duration) -> Result<f64> {
+    fn highest_rate(&mut self, producers: &mut Producers, warmup: Duration) -> Result<Highest> {
         (self.say)("the highest rate");
         let depths = CLOSED_DEPTHS.map(|depth| depth.min(self.plan.depth));
         producers.set_pace(None, depths[0]);
         producers.run_for(warmup);
-        let mut highest = 0.0_f64;
+        let mut highest = Highest { rate: 0.0, depth: 0 };
         for depth in depths {
             let period = step(self.plan, producers, None, depth);
-            highest = highest.max(producers.acks().rate(&period));
+            let rate = producers.acks().rate(&period);
+            if rate > highest.rate {
+                highest = Highest { rate, depth };
+            }
         }
-        ensure!(highest > 0.0, "no request was acknowledged while the highest rate was measured");
-        self.round.set(Figure::Highest, highest);
+        ensure!(
+            highest.rate > 0.0,
+            "no request was acknowledged while the highest rate was measured"
+        );
         Ok(highest)
     }
 
-    fn offer_more(&mut self, producers: &mut Producers, bystander: Bystander, highest: f64) {
+    /// A machine's speed drifts, so each step is compared with the closed loops before and after it. Returns the
+    /// mean rate of those.
+    fn offer_more(
+        &mut self,
+        producers: &mut Producers,
+        bystander: Bystander,
+        highest: Highest,
+    ) -> f64 {
         let (plan, say, start) = (self.plan, self.say, self.clock.now());
-        let [twice, tenfold] = bystander.during(self.round, || {
-            [2.0, 10.0].map(|times| {
-                say(&format!("{times} times that rate"));
-                step(plan, producers, Some(times * highest), plan.depth)
+        let periods = bystander.during(self.round, || {
+            [None, Some(2.0), None, Some(10.0), None].map(|times| match times {
+                None => step(plan, producers, None, highest.depth),
+                Some(times) => {
+                    say(&format!("{times} times that rate"));
+                    step(plan, producers, Some(times * highest.rate), plan.depth)
+                }
             })
         });
-        let (acks, both) = (producers.acks(), start..tenfold.end);
-        self.round.set(Figure::Twice, acks.rate(&twice) / highest);
-        self.round.set(Figure::Tenfold, acks.rate(&tenfold) / highest);
-        self.round.set(Figure::LongestGap, acks.longest_gap(&both) as f64);
-        self.round.set(Figure::Slowest, acks.slowest_share(&both, plan.connections));
+        let (acks, all) = (producers.acks(), start..periods[4].end);
+        let [before, twice, between, tenfold, after] = periods.each_ref().map(|it| acks.rate(it));
+        self.round.set(Figure::Twice, twice / f64::midpoint(before, between).max(1.0));
+        self.round.set(Figure::Tenfold, tenfold / f64::midpoint(between, after).max(1.0));
+        self.round.set(Figure::LongestGap, acks.longest_gap(&all) as f64);
+        let shares = [1, 3].map(|at| acks.slowest_share(&periods[at], plan.connections));
+        self.round.set(Figure::Slowest, shares[0].min(shares[1]));
+        ((before + between + after) / 3.0).max(1.0)
     }
 
     fn pause(&mut self, producers: &mut Producers, highest: f64) -> Result<()> {
@@ -232,7 +258,7 @@ fn step(plan: &Plan, producers: &Producers, rate: Option<f64>, depth: usize) -> 
 /// Each broker has a replica of each, so that 64 cores all get some.
 const PARTITIONS: u32 = 96;
 /// Small, so that the CPUs bound the rate. The rate of a virtual disk varies too much for a ratio.
-const BATCH: Bytes = Bytes(1 << 10);
+const BATCH: Bytes = Bytes(256);
 const LARGE_BATCH: Bytes = Bytes(32 << 10);
 /// With 1 000 connections, this offers the brokers 256 MiB at a time.
 const LARGE_DEPTH: usize = 8;
