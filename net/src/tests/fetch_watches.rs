@@ -84,6 +84,40 @@ fn a_fetch_sees_every_record_that_was_acknowledged_before_it() {
 }
 
 #[test]
+fn an_idle_consumer_of_many_partitions_does_not_check_them_again_on_one_core() {
+    let brokers = Brokers::start(&[1], 40, &[]);
+    let poll = |mut consumer: Consumer, times| {
+        brokers.run(async move |_, _| {
+            for _ in 0..times {
+                assert!(with_records(&consumer.fetch().await).is_empty());
+            }
+            consumer
+        })
+    };
+    let mut consumer = brokers
+        .run(async |rt, addrs| Consumer::new(Client::connect(&rt, addrs[0]).await, 40, false));
+    consumer.max_wait_ms = 100;
+    let (consumer, checked) =
+        (poll(consumer, 2), || brokers.metrics(["odradek_net_partitions_fetched_total"]));
+    let before = checked();
+    let mut consumer = poll(consumer, 10);
+    assert_eq!((checked(), watches(&brokers)), (before, 1.0));
+    let consumer = brokers.run(async move |rt, addrs| {
+        consumer.max_wait_ms = 20_000;
+        let writing = async {
+            rt.sleep(SECOND).await;
+            write(&mut Client::connect(&rt, addrs[0]).await, 17, "x").await;
+        };
+        assert_eq!(with_records(&join(consumer.fetch(), writing).await.0), [17]);
+        consumer.max_wait_ms = 100;
+        consumer
+    });
+    let _consumer = poll(consumer, 2);
+    brokers.run(async |rt, _| rt.sleep(5 * SECOND).await);
+    assert_eq!(watches(&brokers), 0.0, "a connection that sends nothing keeps none");
+}
+
+#[test]
 fn an_idle_consumer_costs_no_messages_and_its_watches_end_with_its_connection() {
     let brokers = Brokers::start(&[4], PARTITIONS, &[]);
     let mut consumer = brokers.run(async |rt, addrs| watching(&rt, addrs[0]).await);

@@ -50,6 +50,8 @@ pub struct Offers {
     pub call: FetchCall,
     /// One for each part of the call.
     pub offers: Vec<Offer>,
+    /// Whether the session is so small that its connection's own memory covers the registrations.
+    pub is_small: bool,
 }
 
 /// A message about resting partitions. It has no response.

@@ -29,6 +29,8 @@ pub struct WatchedFetch {
     pub changes: Arc<AtomicU64>,
     /// Whether to start the watch even if there are records to read.
     pub despite_records: bool,
+    /// Whether the request is so small that its connection's own memory covers the watch.
+    pub is_small: bool,
 }
 
 /// The response to a [`WatchedFetch`].

@@ -2,12 +2,12 @@
 //! requests. `api::fetch::watch` explains the protocol.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use cold::BTreeMap;
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::{Offsets, ReadBound};
 use engine::rt::Instant;
@@ -44,6 +44,8 @@ pub struct WatchedCore {
     /// How many partitions of the current request are on that core, and what the request needs from it.
     pub partitions: usize,
     pub need: Need,
+    /// For [`FetchWatch::part`].
+    pub next: usize,
     pub watch: Option<FetchWatch>,
     /// Whether the connection has had nothing to read there since it last found records. If not, the client
     /// does not keep up with that core, and a watch would end before it is of use.
@@ -108,6 +110,11 @@ impl FetchWatches {
         self.cores.get(&core).is_some_and(|watched| watched.watch.is_some())
     }
 
+    /// Whether there is one on each owner core of the request.
+    pub fn cover_all(&self) -> bool {
+        self.cores.values().all(|watched| watched.watch.is_some())
+    }
+
     /// A new watch, which the caller must ask core `owner` to start.
     pub fn prepare(&self, core: &Rc<ConnCore>, owner: CoreId) -> FetchWatch {
         let views = &core.fetch_views;
@@ -118,6 +125,12 @@ impl FetchWatches {
         views.by_number.borrow_mut().insert(number, Rc::clone(&view));
         let id = WatchId { core: core.id(), number };
         FetchWatch { core: Rc::clone(core), owner, id, changes: Arc::default(), view }
+    }
+
+    /// Whether each owner core has a watch, and no watched partition has changed since that began.
+    pub fn are_untouched(&self) -> bool {
+        let is_untouched = |it: &FetchWatch| it.changes.load(Ordering::Acquire) == 0;
+        self.cores.values().all(|watched| watched.watch.as_ref().is_some_and(is_untouched))
     }
 
     /// Makes [`Self::poll_ended`] ignore the watches that have ended so far.
@@ -152,10 +165,13 @@ impl FetchWatch {
         view.parts.len() == partitions && view.changes == self.changes.load(Ordering::Acquire)
     }
 
-    /// The last known state of a watched partition.
-    pub fn part(&self, key: PartitionKey) -> Option<WatchedPart> {
+    /// The last known state of a watched partition. `next` is where the search begins, and is left behind the
+    /// partition, because most requests list their partitions in order.
+    pub fn part(&self, key: PartitionKey, next: &mut usize) -> Option<WatchedPart> {
         let view = self.view.borrow();
-        let at = view.position(key)?;
+        let is_next = view.parts.get(*next).is_some_and(|watched| watched.part.key == key);
+        let at = if is_next { *next } else { view.position(key)? };
+        *next = at + 1;
         let offsets = view.offsets.as_ref().map_or(view.parts[at].offsets, |offsets| offsets[at]);
         Some(WatchedPart { offsets, ..view.parts[at] })
     }

@@ -406,6 +406,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             Ok(false) => {
                 reader.rest();
                 self.lane.rest();
+                // A running Fetch has taken its watches out.
+                drop(self.conn.fetch_watches.take());
             }
             Err(end) => {
                 watch.set_gone();

@@ -185,7 +185,7 @@ impl Watch {
     }
 
     /// Records that the connection holds memory which it does not need while it is idle.
-    pub(crate) fn note_spare_memory(&self) {
+    pub fn note_spare_memory(&self) {
         self.has_spare_memory.set(true);
     }
 

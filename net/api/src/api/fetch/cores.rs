@@ -1,4 +1,4 @@
-//! A fetch on a node with several cores. It uses the connection's watches, and follows partitions that
+//! A fetch on a node with several cores, or of many idle partitions. It uses the connection's watches, and follows partitions that
 //! [move between cores](crate::broker::core_moves) while it waits.
 
 use super::plan::Plan;
@@ -16,15 +16,18 @@ impl Plan {
         let (deadline, partitions) = (cx.core.rt.now() + self.max_wait, &cx.core.partitions);
         let mut seen = partitions.pauses_seen();
         let mut watches = self.take_watches(cx);
+        // Whether `found` has the results of all partitions, and the node serves them as it did then.
+        let mut is_checked = false;
         loop {
             if seen.is_none() || seen != partitions.pauses_seen() {
                 self.follow_moves(cx).await;
-                seen = partitions.pauses_seen();
+                (seen, is_checked) = (partitions.pauses_seen(), false);
             }
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.try_reserve(cx);
             let may_read = charge.as_ref().map(Ticket::bytes);
             match &mut watches {
+                Some(watches) if is_checked && over && watches.are_untouched() => {}
                 None => self.locate(cx, found, over, may_read).await,
                 Some(watches) => self.locate_watched(cx, found, watches, over, may_read).await,
             }
@@ -37,6 +40,9 @@ impl Plan {
                     found.clear();
                     continue;
                 }
+                if watches.is_some() {
+                    cx.conn.watch.note_spare_memory();
+                }
                 cx.conn.fetch_watches.set(watches);
                 return charge;
             };
@@ -46,6 +52,7 @@ impl Plan {
             if self.woken.is_some() {
                 Box::pin(self.add_woken(cx)).await;
             }
+            is_checked = found.len() == self.slots.len() && !cx.core.node.has_expired_session();
         }
     }
 

@@ -14,7 +14,7 @@
 //! progress. If one core owns all partitions, checking for records and reading them take one call.
 //! If that is the connection's core, the same functions run in place.
 //! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
-//! partition, and one timer. On a node with several cores, a connection keeps those registrations
+//! partition, and one timer. On a node with several cores, or with many idle partitions, a connection keeps those registrations
 //! between its long polls (`watch`), so that only cores with something new are called. A fetch session
 //! leaves its idle partitions out of the plan (`rest`).
 //!
@@ -66,10 +66,14 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         plan.add_partitions(cx, &request);
     }
     let mut found = Fetched::new();
-    let memory = match cx.core.cores() {
-        1 => plan.fetch(cx, &mut found).await,
-        _ => plan.fetch_from_cores(cx, &mut found).await,
+    let memory = match cx.core.cores() > 1 || plan.is_wide_and_idle(cx) {
+        true => plan.fetch_from_cores(cx, &mut found).await,
+        false => {
+            drop(cx.conn.fetch_watches.take());
+            plan.fetch(cx, &mut found).await
+        }
     };
+    cx.conn.has_fetched_nothing.set(plan.slots.len() > 1 && !plan::has_records(&found));
     plan.build_response(cx, &mut found, memory).await
 }
 

@@ -43,6 +43,8 @@ pub(super) struct Request {
     by_id: bool,
     requested: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
+    /// Whether one of the session's resting partitions may have no leader epoch.
+    lacks_epochs: bool,
 }
 
 /// A request ready to be served.
@@ -166,10 +168,15 @@ impl Request {
         let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
         let (changed, forgotten) = (take(&mut self.requested), take(&mut self.forgotten));
         let resuming = Resuming { id, epoch, by_id, changed, forgotten };
+        let mut lacks_epochs = false;
         let resumed = match holder == cx.core.id() {
             true => {
                 let (now, mut sessions) = (cx.core.rt.now(), cx.core.sessions.borrow_mut());
-                sessions.resume(now, resuming, |reader| plan.continues(cx, reader))
+                sessions.resume(now, resuming, |reader| {
+                    let continues = plan.continues(cx, reader);
+                    lacks_epochs = continues && !reader.from_followers;
+                    continues
+                })
             }
             false => Box::pin(session::resume_elsewhere(&cx.core, holder, resuming)).await,
         };
@@ -179,6 +186,7 @@ impl Request {
         };
         (self.requested, plan.session) = (requested, SessionUse::Goes { id, epoch, holder });
         if has_resting {
+            self.lacks_epochs = lacks_epochs;
             plan.woken = cx.core.sessions.borrow().woken(id);
         }
         // Reserve memory for the session's partitions, which the request does not list.
@@ -238,6 +246,7 @@ impl Plan {
         let has_epoch = |slot: &Slot| slot.requested.want.epoch != LeaderEpoch::NONE;
         self.from_followers |= self.replica.is_none()
             && cx.version >= FROM_FOLLOWERS
+            && !request.lacks_epochs
             && self.slots.iter().all(has_epoch);
     }
 

@@ -59,7 +59,10 @@ impl Plan {
         // A watch ends with the first new byte, so it would wake a large `min_bytes` for every record.
         let watches = watches.filter(|_| found.iter().flatten().all(|found| found.available == 0));
         let is_watched = |core: CoreId| watches.is_some_and(|it| it.covers(core));
-        let mut waits = self.waits(found, is_watched);
+        let mut waits = match watches.is_some_and(FetchWatches::cover_all) {
+            true => Parts::new(),
+            false => self.waits(found, is_watched),
+        };
         let own = waits.iter().position(|(core, _)| *core == cx.core.id());
         let own = own.map(|at| waits.remove(at).1);
         // Even an empty set allocates.

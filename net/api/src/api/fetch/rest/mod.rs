@@ -19,11 +19,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use cold::BTreeMap;
-use engine::ids::{CoreId, LeaderEpoch};
+use engine::ids::CoreId;
 use engine::partition::ReadBound;
 use replication::image::Acls;
 
 use super::plan::{Plan, SessionUse};
+use super::session::cache::Quiet;
 use crate::api::{ApiCore, Cx};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchStep, FetchingReplica};
@@ -37,6 +38,8 @@ pub struct Reader {
     rack: Option<Arc<str>>,
     is_node: bool,
     acls: Weak<Acls>,
+    /// Whether a follower may serve the requests. That depends on all partitions, also on those that rest.
+    pub(super) from_followers: bool,
 }
 
 impl Plan {
@@ -47,12 +50,13 @@ impl Plan {
             rack: self.rack.clone(),
             is_node: self.is_node,
             acls: cx.core.with_image(|image| Arc::downgrade(image.shared_acls())),
+            from_followers: self.from_followers,
         }
     }
 
     /// Whether partitions that began to rest for `reader` may go on resting in this request.
     pub(super) fn continues(&self, cx: &Cx, reader: &Reader) -> bool {
-        let Reader { bound, replica, rack, is_node, acls } = reader;
+        let Reader { bound, replica, rack, is_node, acls, .. } = reader;
         (self.bound, self.replica, &self.rack, self.is_node) == (*bound, *replica, rack, *is_node)
             && cx.core.with_image(|image| Arc::as_ptr(image.shared_acls()) == acls.as_ptr())
             && !may_be_cut_off(cx)
@@ -72,22 +76,21 @@ impl Plan {
     #[cold]
     pub(super) fn offer_rests(&self, cx: &Cx, id: i32) {
         let taken = cx.core.sessions.borrow_mut().take_offers(id, || self.reader(cx));
-        let Some((list, quiet)) = taken else { return };
-        if may_be_cut_off(cx) || list.offers_in_flight.load(Relaxed) > cx.core.cores() {
+        let Some(Quiet { list, offers: quiet, from_followers, is_small }) = taken else { return };
+        if from_followers != self.from_followers
+            || may_be_cut_off(cx)
+            || list.offers_in_flight.load(Relaxed) > cx.core.cores()
+        {
             return;
         }
         let mut cores: BTreeMap<CoreId, Box<Offers>> = BTreeMap::new();
         for (slot, offer) in quiet {
             let Ok((core, part)) = &self.slots[slot].place else { continue };
-            // Whether a follower may serve a request depends on its partitions without a leader epoch.
-            if part.want.epoch == LeaderEpoch::NONE {
-                continue;
-            }
             let of_core = cores.entry(*core).or_insert_with(|| {
                 let mut call = self.call(Parts::new(), FetchStep::Look);
                 // The offsets may be outdated when the owner core gets them.
                 call.replica = call.replica.map(|it| FetchingReplica { is_news: false, ..it });
-                Box::new(Offers { list: Arc::clone(&list), call, offers: Vec::new() })
+                Box::new(Offers { list: Arc::clone(&list), call, offers: Vec::new(), is_small })
             });
             of_core.call.parts.push(*part);
             of_core.offers.push(offer);

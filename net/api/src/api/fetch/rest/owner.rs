@@ -90,13 +90,13 @@ impl Rests {
 }
 
 /// Accepts the offers for which a request would find nothing new, as far as there is room.
-pub(super) fn take_offers(core: &Rc<ApiCore>, Offers { list, mut call, offers }: Offers) {
+pub(super) fn take_offers(core: &Rc<ApiCore>, Offers { list, mut call, offers, is_small }: Offers) {
     list.offers_in_flight.fetch_sub(1, Relaxed);
     let (rests, parts) = (&core.fetch_rests, std::mem::replace(&mut call.parts, Parts::new()));
     let (call, queue) = (Rc::new(call), rests.changed.get_or_init(|| spawn_notifier(core)));
     for (part, offer) in parts.into_iter().zip(offers) {
         // A follower's partitions are bounded by the replicas, and the manual counts their memory.
-        if call.replica.is_none() && rests.count() >= REGISTRATIONS_MAX {
+        if call.replica.is_none() && !is_small && rests.count() >= REGISTRATIONS_MAX {
             break;
         }
         let Some(partition) = unchanged(core, &call, &part, offer) else { continue };
@@ -255,7 +255,7 @@ fn repeat(core: &ApiCore, call: &FetchCall, registration: &Registration) -> bool
     true
 }
 
-/// Consumers' partitions do not rest while a core has so many registrations, which take about 8 MiB.
+/// The partitions of consumers' large sessions do not rest while a core has so many registrations, which take about 8 MiB.
 const REGISTRATIONS_MAX: usize = 25_000;
 /// A session without requests keeps its registrations for so long.
 const UNUSED_MAX: Duration = Duration::from_secs(30);

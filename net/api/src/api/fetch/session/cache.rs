@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeMap;
-use engine::ids::CoreId;
+use engine::ids::{CoreId, LeaderEpoch};
 use engine::rt::Instant;
 use engine::waiters::Signal;
 
@@ -21,6 +21,7 @@ use crate::calls::sessions::{
     Cached, MovedSession, Opening, PartitionStatus, RequestedPartition, Resumed, Resuming,
     SessionError, TopicRef,
 };
+use crate::conn::memory::OWN_PARTITIONS;
 use crate::core::fetch_slots::{Evicted, FetchSlots, Slot};
 
 /// The fetch sessions of one core.
@@ -37,6 +38,16 @@ pub struct Sessions {
     offers: Vec<(usize, Offer)>,
     /// How many ready lists this core has made.
     lists: u64,
+}
+
+/// The partitions of a request that may rest.
+pub(crate) struct Quiet {
+    pub(crate) list: Arc<ReadyList>,
+    /// With their indexes in the request.
+    pub(crate) offers: Vec<(usize, Offer)>,
+    /// As in the [`Reader`] of those that rest already.
+    pub(crate) from_followers: bool,
+    pub(crate) is_small: bool,
 }
 
 struct Session {
@@ -191,17 +202,20 @@ impl Sessions {
         !self.offers.is_empty()
     }
 
-    /// Those partitions, and the ready list of their session `id`.
+    /// Those partitions, which are of session `id`.
     pub(crate) fn take_offers(
         &mut self,
         id: i32,
         reader: impl FnOnce() -> Reader,
-    ) -> Option<(Arc<ReadyList>, Vec<(usize, Offer)>)> {
-        let resting = self.by_id.get_mut(&id)?.resting.get_or_insert_with(|| {
+    ) -> Option<Quiet> {
+        let session = self.by_id.get_mut(&id)?;
+        let is_small = session.places.len() <= OWN_PARTITIONS;
+        let resting = session.resting.get_or_insert_with(|| {
             self.lists += 1;
             Box::new(Resting::new(WatchId { core: self.core, number: self.lists }, id, reader()))
         });
-        Some((Arc::clone(&resting.list), std::mem::take(&mut self.offers)))
+        let (list, from_followers) = (Arc::clone(&resting.list), resting.reader.from_followers);
+        Some(Quiet { list, offers: std::mem::take(&mut self.offers), from_followers, is_small })
     }
 
     /// Records the results of the request at `epoch`, given in the partition order that `resume`
@@ -300,8 +314,12 @@ impl Session {
                 self.order.extend(resting.partitions.remove(place).map(|cached| (*place, cached)));
             }
             let cached = self.order.get_mut(place).expect("a partition rests or is in `order`");
-            (cached.requested.want, cached.quiet_requests, cached.offered_at) =
-                (requested.want, 0, 0);
+            let before = std::mem::replace(&mut cached.requested.want, requested.want);
+            (cached.quiet_requests, cached.offered_at) = (0, 0);
+            // Followers may serve a consumer once it has all leader epochs.
+            if before.epoch == LeaderEpoch::NONE && requested.want.epoch != LeaderEpoch::NONE {
+                self.wake_all();
+            }
             return;
         }
         let (high_watermark, log_start) = match status {

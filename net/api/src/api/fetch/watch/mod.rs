@@ -1,4 +1,5 @@
-//! Fetch watches: a long poll sends nothing to cores whose partitions are quiet.
+//! Fetch watches: a long poll sends nothing to cores whose partitions are quiet, and does not register with
+//! those partitions again.
 //!
 //! ```text
 //! connection's core                              owner core
@@ -33,6 +34,7 @@ use crate::calls::Parts;
 use crate::calls::fetch::{FetchLimits, FetchPart, FetchStep, Fetched, Found};
 use crate::calls::fetch_watch::{FetchedAndWatched, WatchNotice, WatchedFetch};
 use crate::conn::fetch_watches::{FetchWatch, FetchWatches, Need, WatchReader, WatchedCore};
+use crate::conn::memory::OWN_PARTITIONS;
 use crate::core::Notice;
 use crate::error_codes::Coded;
 
@@ -41,12 +43,14 @@ type CoreParts = (Vec<usize>, Parts<FetchPart>);
 
 impl Plan {
     /// Takes the connection's watches for this request. Returns `None`, and ends them, if the request is
-    /// no long poll or needs no other core.
+    /// no long poll, or is cheap without them.
     pub(super) fn take_watches(&self, cx: &Cx) -> Option<Box<FetchWatches>> {
         let kept = cx.conn.fetch_watches.take();
         let is_long_poll = !self.max_wait.is_zero() && self.min_bytes > 0;
         let own = cx.core.id();
-        if !is_long_poll || self.parts().all(|(_, core, _)| core == own) {
+        if !is_long_poll
+            || !self.is_wide_and_idle(cx) && self.parts().all(|(_, core, _)| core == own)
+        {
             return None;
         }
         let reader = WatchReader {
@@ -57,6 +61,13 @@ impl Plan {
         };
         let kept = kept.filter(|kept| kept.reader == reader);
         Some(kept.unwrap_or_else(|| Box::new(FetchWatches::new(reader))))
+    }
+
+    /// Whether a consumer waits for many partitions, and its last request has found nothing. To register with
+    /// each of them again would cost far more than the rest of the request.
+    #[inline]
+    pub(super) fn is_wide_and_idle(&self, cx: &Cx) -> bool {
+        self.slots.len() >= WIDE && self.replica.is_none() && cx.conn.has_fetched_nothing.get()
     }
 
     /// Like [`Plan::locate`], but calls only the cores whose watches do not show that there is nothing to
@@ -72,6 +83,9 @@ impl Plan {
         watches.reset();
         *found = self.nothing_found();
         self.recall(cx, watches, found);
+        if watches.cores.values().all(|watched| watched.need == Need::Nothing) {
+            return;
+        }
         let mut cores: BTreeMap<CoreId, CoreParts> = BTreeMap::new();
         for (slot, core, part) in self.parts() {
             if watches.of(core).need != Need::Nothing {
@@ -106,6 +120,7 @@ impl Plan {
                 replaces: watched.watch.take().map(FetchWatch::discard),
                 changes: Arc::clone(&watch.changes),
                 despite_records: watched.was_quiet,
+                is_small: self.slots.len() <= OWN_PARTITIONS,
             };
             let call = cx.call(core, call);
             calls.push(async move { (core, slots, watch, call.await) });
@@ -124,12 +139,13 @@ impl Plan {
     /// watches on cores that the request does not involve.
     fn recall(&self, cx: &Cx, watches: &mut FetchWatches, found: &mut Fetched) {
         for watched in watches.cores.values_mut() {
-            (watched.partitions, watched.need) = (0, Need::Nothing);
+            (watched.partitions, watched.need, watched.next) = (0, Need::Nothing, 0);
         }
         for (slot, core, part) in self.parts() {
             let watched = watches.of(core);
             watched.partitions += 1;
-            let known = watched.watch.as_ref().and_then(|watch| watch.part(part.key));
+            let known =
+                watched.watch.as_ref().and_then(|watch| watch.part(part.key, &mut watched.next));
             let Some(known) = known.filter(|known| known.has_nothing_for(&part.want, self.bound))
             else {
                 watched.need = Need::Call;
@@ -220,3 +236,5 @@ pub(crate) fn take_notice(core: &Rc<ApiCore>, notice: WatchNotice) {
 /// After so many notices to one core, a follower's offsets go by a call. Its response limits the notices
 /// that a follower can queue up for a stalled core.
 const REPORTS_MAX: u8 = 8;
+/// From so many partitions on, an idle consumer also watches those of its connection's own core.
+const WIDE: usize = 16;

@@ -87,7 +87,7 @@ impl Watches {
 
 impl Serve<ApiCore> for WatchedFetch {
     async fn serve(core: Rc<ApiCore>, request: Self) -> FetchedAndWatched {
-        let Self { call, id, replaces, changes, despite_records } = request;
+        let Self { call, id, replaces, changes, despite_records, is_small } = request;
         if let Some(replaced) = replaces {
             core.fetch_watches.remove(replaced);
         }
@@ -95,7 +95,11 @@ impl Serve<ApiCore> for WatchedFetch {
         // The watch starts in the same step as the check, before any read waits for the disk. So it misses
         // no change.
         let checked = |found: &Fetched| {
-            if despite_records || found.iter().flatten().all(|found| found.available == 0) {
+            let has_room =
+                is_small || core.fetch_watches.has_room(call.parts.len(), call.replica.is_some());
+            if has_room
+                && (despite_records || found.iter().flatten().all(|found| found.available == 0))
+            {
                 watched = start(&core, &call, found, id, changes);
             }
         };
@@ -105,7 +109,7 @@ impl Serve<ApiCore> for WatchedFetch {
     }
 }
 
-/// Starts a watch on the partitions that were just checked, if there is room and all can be watched.
+/// Starts a watch on the partitions that were just checked, if all can be watched.
 fn start(
     core: &Rc<ApiCore>,
     call: &FetchCall,
@@ -114,9 +118,6 @@ fn start(
     changes: Arc<AtomicU64>,
 ) -> Option<Vec<WatchedPart>> {
     let watches = &core.fetch_watches;
-    if !watches.has_room(call.parts.len(), call.replica.is_some()) {
-        return None;
-    }
     let mut parts = Vec::with_capacity(call.parts.len());
     for (part, found) in call.parts.iter().zip(found) {
         parts.push((*part, watchable(core, call, part, found)?));
@@ -260,7 +261,7 @@ fn weight(partitions: usize) -> usize {
     partitions + 2
 }
 
-/// Limit on the weight of the watches on one core: about 16 MiB. Requests beyond it call the core each time.
+/// Limit on the weight of the watches on one core: about 16 MiB. Large requests beyond it call the core each time.
 pub const WEIGHT_MAX: usize = 50_000;
 /// Limit on the [`WatchNotice::Committed`] of one watch. Behind an open transaction, the high watermark can
 /// advance any number of times without ending the watch.

@@ -1,7 +1,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use engine::ids::{LeaderEpoch, Offset};
+use engine::ids::Offset;
 
 use super::*;
 use crate::calls::fetch::Want;
