@@ -138,14 +138,13 @@ fn with_defaults(
     let cluster = subject.start(&[], &plan.places)?;
     let mut warmup = plan.warmup.unwrap_or_else(|| first_warmup(Some(subject.spec)));
     let mut trial = Trial::new(plan, subject.spec, &cluster, say, round)?;
-    if floods {
-        trial.flood(std::mem::take(&mut warmup))?;
-    }
+    let mut outcome = if floods { trial.flood(std::mem::take(&mut warmup)) } else { Ok(()) };
     if has(Case::Idle) {
-        trial.idle(warmup)?;
+        outcome = outcome.and_then(|()| trial.idle(warmup));
     }
+    round.failures.extend(cluster.endings());
     say("removing the data");
-    Ok(())
+    outcome
 }
 
 fn with_little_memory(
@@ -168,6 +167,7 @@ fn with_little_memory(
     // Also after a failure, which a kill may have caused.
     let peaks = cluster.peak_memory();
     round.set(Figure::Killed, peaks.iter().filter(|peak| peak.is_none()).count() as f64);
+    round.failures.extend(cluster.endings());
     if let Some(peak) = peaks.into_iter().flatten().max() {
         round.set(Figure::PeakMemory, peak as f64);
     }

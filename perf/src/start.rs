@@ -239,6 +239,11 @@ impl Broker {
         self.nodes[place].signal(signal)
     }
 
+    /// Describes the nodes that have ended.
+    pub(crate) fn endings(&self) -> impl Iterator<Item = String> {
+        self.nodes.iter().filter_map(Node::ending)
+    }
+
     /// The peak resident memory of each node; `None` for one that has ended.
     pub(crate) fn peak_memory(&self) -> Vec<Option<u64>> {
         // A process that has ended stays in /proc until it is waited for, without any memory.

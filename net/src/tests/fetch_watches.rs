@@ -113,7 +113,7 @@ fn an_idle_consumer_of_many_partitions_does_not_check_them_again_on_one_core() {
         consumer
     });
     let _consumer = poll(consumer, 2);
-    brokers.run(async |rt, _| rt.sleep(5 * SECOND).await);
+    brokers.run(async |rt, _| rt.sleep(100 * SECOND).await);
     assert_eq!(watches(&brokers), 0.0, "a connection that sends nothing keeps none");
 }
 

@@ -146,8 +146,9 @@ impl<'a> Trial<'a> {
         let before = step(self.plan, &writers, Some(LIGHT_RATE), usize::MAX);
         (self.say)("writes beside waiting consumers");
         let (defaults, connections) = (Consume::default(), self.plan.consumers);
-        // Half of the time for the first fetches, and half for their sessions.
-        let (stagger, settle) = (Span(2 * defaults.max_wait.0), 4 * defaults.max_wait.0);
+        // The first fetches register with every partition, and so does each session a few seconds later. Where
+        // many cores share few CPUs, that takes long.
+        let (stagger, settle) = (Span(2 * defaults.max_wait.0), 4 * self.plan.duration);
         let waiting = Consume { connections, each_reads_all: true, session: true, ..defaults };
         let workload = Workload { consume: vec![Consume { stagger, ..waiting }], ..no_load()? };
         let bounds = bounds(&mut self.control, &quiet)?;

@@ -159,6 +159,12 @@ impl Node {
         Ok(())
     }
 
+    /// How the process has ended, with the end of its log; `None` while it runs.
+    pub(super) fn ending(&self) -> Option<String> {
+        let status = self.process.child().try_wait().ok()??;
+        Some(format!("the node at {} has ended with {status}:\n{}", self.address, self.log_tail()))
+    }
+
     fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.home.join("log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();

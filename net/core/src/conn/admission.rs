@@ -20,6 +20,8 @@ pub(super) struct Admission {
     queued: Option<Box<BudgetWait>>,
     /// The share of `pipelined` that a large frame got before it was read.
     early: Option<Ticket>,
+    /// What is left of a turn in `pipelined`, for the further requests that have arrived.
+    turn: Option<Ticket>,
 }
 
 impl Admission {
@@ -41,11 +43,28 @@ impl Admission {
             self.queued = None;
             return Poll::Ready(memory.budget(BudgetId::Connections).force(bytes, holder));
         }
-        let budget = match is_only || memory.is_shared {
-            true => memory.requests(request.class()),
-            false => memory.budget(BudgetId::Pipelined),
-        };
-        self.poll_budget(cx, budget, bytes, holder)
+        if is_only || memory.is_shared {
+            return self.poll_budget(cx, memory.requests(request.class()), (bytes, bytes), holder);
+        }
+        if let Some(ticket) = self.turn.as_mut().and_then(|turn| turn.split_off(bytes)) {
+            return Poll::Ready(ticket);
+        }
+        // With one request for each turn in a full budget, each response would be sent alone.
+        let budget = memory.budget(BudgetId::Pipelined);
+        let of_turn = TURN_BYTES.min(budget.usual_bytes_max() / 4).max(bytes);
+        let mut turn = ready!(self.poll_budget(cx, budget, (bytes, of_turn), holder));
+        if turn.bytes() == bytes {
+            return Poll::Ready(turn);
+        }
+        let ticket = turn.split_off(bytes).expect("the turn is at least as large");
+        self.turn = Some(turn);
+        Poll::Ready(ticket)
+    }
+
+    /// Called when no further request can start.
+    #[inline]
+    pub(super) fn end_turn(&mut self) {
+        self.turn = None;
     }
 
     /// Ready once a large frame of `bytes` may be read, because its request can then start at once. Otherwise
@@ -65,16 +84,17 @@ impl Admission {
         // every further one makes all writes to its partition slower.
         let budget = memory.budget(BudgetId::Pipelined);
         let share = (bytes / RECORD_BYTES_PER_BYTE).min(budget.usual_bytes_max());
-        self.early = Some(ready!(self.poll_budget(cx, budget, share, holder)));
+        self.early = Some(ready!(self.poll_budget(cx, budget, (share, share), holder)));
         Poll::Ready(())
     }
 
+    /// Reserves `bytes` if they are free, and otherwise queues for `queued_bytes`.
     #[inline]
     fn poll_budget(
         &mut self,
         cx: &mut Context<'_>,
         budget: &Rc<Budget>,
-        bytes: usize,
+        (bytes, queued_bytes): (usize, usize),
         holder: &Rc<Holdings>,
     ) -> Poll<Ticket> {
         self.queued.take_if(|wait| wait.budget() != budget.id());
@@ -83,7 +103,8 @@ impl Admission {
         {
             return Poll::Ready(ticket);
         }
-        let wait = self.queued.get_or_insert_with(|| Box::new(budget.acquire(bytes, holder)));
+        let wait =
+            self.queued.get_or_insert_with(|| Box::new(budget.acquire(queued_bytes, holder)));
         let ticket = ready!(Pin::new(wait).poll(cx));
         self.queued = None;
         Poll::Ready(ticket)
@@ -92,3 +113,5 @@ impl Admission {
 
 /// The records of a large frame count as this fraction of their size.
 const RECORD_BYTES_PER_BYTE: usize = 4;
+/// What a connection gets for one wait in `pipelined`: about a dozen small Produce requests.
+const TURN_BYTES: usize = 56 << 10;

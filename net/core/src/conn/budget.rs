@@ -278,6 +278,13 @@ impl Ticket {
         self.bytes = narrow(bytes);
     }
 
+    /// Moves `bytes` of the reservation to a ticket of their own, if it has so many.
+    pub(super) fn split_off(&mut self, bytes: usize) -> Option<Self> {
+        self.bytes = self.bytes.checked_sub(narrow(bytes))?;
+        let (budget, holder) = (Rc::clone(&self.budget), Rc::clone(&self.holder));
+        Some(Self { budget, bytes: narrow(bytes), start_bytes: 0, holder })
+    }
+
     /// Like [`Ticket::resize`], but grows only into bytes that are free.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
         let budget = &self.budget;

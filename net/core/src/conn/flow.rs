@@ -246,6 +246,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             self.conn.watch.calm();
             self.lane.push(next.order(), || start(next));
         }
+        self.admission.end_turn();
         // End a running long poll early if the next request must not wait for it. Otherwise a
         // client could use the long poll to hold that request's memory indefinitely.
         if self.next.as_ref().is_some_and(Request::hurries) {
@@ -406,8 +407,6 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             Ok(false) => {
                 reader.rest();
                 self.lane.rest();
-                // A running Fetch has taken its watches out.
-                drop(self.conn.fetch_watches.take());
             }
             Err(end) => {
                 watch.set_gone();

@@ -10,7 +10,7 @@ use crate::core::budgets::{BudgetId, largest_users};
 /// Checks the timeouts of all connections of the core once per tick, forever.
 pub async fn sweep(core: Rc<ConnCore>) {
     let timeouts = Timeouts::new(&core.node.config);
-    loop {
+    for ticks in 1_u64.. {
         core.rt.sleep(TICK).await;
         let wanted = core.memory.budgets().filter(|budget| budget.is_wanted());
         let wanted = wanted.fold(BudgetSet::NONE, |set, budget| set.with(budget.id()));
@@ -20,7 +20,17 @@ pub async fn sweep(core: Rc<ConnCore>) {
         for (_, watch) in core.watches.borrow().iter() {
             watch.tick(timeouts, wanted);
         }
+        if ticks.is_multiple_of(IDLE_CHECK_TICKS) {
+            end_idle_fetch_watches(&core);
+        }
     }
+}
+
+/// A running Fetch has taken its watches out of its connection, and keeps them.
+fn end_idle_fetch_watches(core: &ConnCore) {
+    let open = core.open.borrow();
+    let conns = open.iter().filter_map(|(_, conn)| Weak::upgrade(conn));
+    conns.filter(|conn| conn.watch.is_long_idle()).for_each(|it| drop(it.fetch_watches.take()));
 }
 
 fn report(core: &ConnCore) {
@@ -57,4 +67,5 @@ fn users(core: &ConnCore, id: BudgetId) -> Vec<(String, u64)> {
     largest_users(holders.collect())
 }
 
+const IDLE_CHECK_TICKS: u64 = 30;
 const CLIENT_ID_LEN_SHOWN: usize = 100;

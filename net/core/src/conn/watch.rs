@@ -185,8 +185,14 @@ impl Watch {
     }
 
     /// Records that the connection holds memory which it does not need while it is idle.
-    pub fn note_spare_memory(&self) {
+    pub(crate) fn note_spare_memory(&self) {
         self.has_spare_memory.set(true);
+    }
+
+    /// Whether the peer has sent nothing for so long that its fetch watches are not worth their memory. To
+    /// start them again is expensive, so a client that is only slow must keep them.
+    pub(crate) fn is_long_idle(&self) -> bool {
+        self.quiet_ticks.get() >= LONG_IDLE_TICKS
     }
 
     /// Makes the connection's long polls end when they are next polled.
@@ -374,6 +380,7 @@ impl Watch {
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Ticks after which an idle connection gives its buffer back.
 const REST_TICKS: u32 = 2;
+const LONG_IDLE_TICKS: u32 = 60;
 /// Bytes that a small frame in a pooled buffer must deliver per
 /// `odradek.request.progress.timeout.ms` while such buffers are short: 400 bytes/s with the
 /// default of 10 s.

@@ -40,9 +40,6 @@ impl Plan {
                     found.clear();
                     continue;
                 }
-                if watches.is_some() {
-                    cx.conn.watch.note_spare_memory();
-                }
                 cx.conn.fetch_watches.set(watches);
                 return charge;
             };
