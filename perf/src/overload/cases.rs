@@ -31,7 +31,7 @@ pub(super) struct Trial<'a> {
     clock: Clock,
 }
 
-/// The faster of the closed loops.
+/// The fastest of the closed loops.
 #[derive(Clone, Copy)]
 struct Highest {
     rate: f64,
@@ -263,8 +263,8 @@ const BATCH: Bytes = Bytes(256);
 const LARGE_BATCH: Bytes = Bytes(32 << 10);
 /// With 1 000 connections, this offers the brokers 256 MiB at a time.
 const LARGE_DEPTH: usize = 8;
-/// The depths of the closed loops, of which the faster gives the highest rate.
-const CLOSED_DEPTHS: [usize; 2] = [2, 8];
+/// The depths of the closed loops, of which the fastest gives the highest rate. `--depth` limits them.
+const CLOSED_DEPTHS: [usize; 3] = [2, 8, usize::MAX];
 /// The index of the node that pauses: the last broker.
 const PAUSED: usize = 3;
 const BEFORE_PAUSE: Duration = Duration::from_millis(1_500);
