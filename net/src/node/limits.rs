@@ -50,11 +50,16 @@ pub(crate) fn fit_memory(config: &Config, cores: usize, root: &Path) -> Config {
             bytes = bound,
             limit_bytes,
             limited_by,
-            "with all its budgets full, this node takes {} MiB and more for partitions and \
+            "with all its budgets full, this node can take {} MiB, plus memory for partitions and \
              connections, but may use only {} MiB: the kernel may end it under load; raise the \
              limit, or lower cores.memory.bytes, cores.count or the other memory keys that are set",
             bound >> 20,
             limit.bytes >> 20
+        );
+    } else {
+        logging::info!(
+            "this node can take {} MiB in all, plus memory for partitions and connections",
+            bound >> 20
         );
     }
     fitted

@@ -109,6 +109,7 @@ fn a_hung_follower_delays_only_the_connections_that_write_to_its_partitions() {
             // Each kind alone has more bytes than the budget that it uses.
             crowd(&rt, addr, 30, &produce("hung", 1, 200_000).repeat(3)).await;
             crowd(&rt, addr, 100, &produce("hung", 1, 2_000).repeat(10)).await;
+            crowd(&rt, addr, 20, &produce("hung", 300, 10)).await;
             rt.sleep(3 * SECOND).await;
             let (client, began) = (Client::connect(&rt, addr).await, rt.now());
             let requests =
@@ -145,11 +146,12 @@ fn transactional_frames_leave_room_for_the_others() {
 fn a_small_request_does_not_overtake_one_that_waits_for_memory() {
     let full = Full::start(1, 1);
     full.whole.run(async move |rt, addr| {
-        crowd(&rt, addr, 10, &produce("hung", 300, 10)).await;
+        // These are too large to make way.
+        crowd(&rt, addr, 10, &produce("hung", 900, 10)).await;
         rt.sleep(SECOND).await;
         let client = Client::connect(&rt, addr).await;
-        client.send(&[produce("t0", 300, 10), produce("t0", 1, 10)].concat()).await.expect("sent");
-        assert_eq!([first_offset(&client).await, first_offset(&client).await], [0, 300]);
+        client.send(&[produce("t0", 900, 10), produce("t0", 1, 10)].concat()).await.expect("sent");
+        assert_eq!([first_offset(&client).await, first_offset(&client).await], [0, 900]);
     });
     assert!(full.usage(BudgetId::Produce).waited >= SECOND, "the first request had to wait");
 }

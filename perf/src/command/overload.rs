@@ -59,6 +59,7 @@ pub struct OverloadArgs {
 
 pub(super) fn run(args: &OverloadArgs) -> Result<()> {
     ensure!(args.brokers.nodes.is_none(), "perf overload starts three brokers: leave --nodes out");
+    ensure!(args.brokers.rounds != Some(0), "--rounds must be above 0");
     ensure!(args.duration.ns() > 0, "--duration must be above 0");
     let consumers = if args.case.contains(&Case::Idle) { args.consumers } else { 0 };
     open_files::check(args.connections.max(consumers).into())?;
@@ -96,5 +97,6 @@ pub(super) fn run(args: &OverloadArgs) -> Result<()> {
     }
     let faults: usize = columns.iter().map(Column::faults).sum();
     ensure!(faults == 0, "missed goals and failed measurements: {faults}, see above");
+    println!("Odradek has missed no goal.");
     Ok(())
 }

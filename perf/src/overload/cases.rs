@@ -72,7 +72,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    fn highest_rate(&mut self, producers: &mut Producers, warmup: Duration) -> Result<Highest> {
+    fn highest_rate(&self, producers: &mut Producers, warmup: Duration) -> Result<Highest> {
         (self.say)("the highest rate");
         let depths = CLOSED_DEPTHS.map(|depth| depth.min(self.plan.depth));
         producers.set_pace(None, depths[0]);

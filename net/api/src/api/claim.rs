@@ -4,10 +4,11 @@
 //! An array element takes a few bytes on the wire, but hundreds while it is processed. Without a
 //! limit, a frame of 100 MiB could need gigabytes.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use engine::rt::Instant;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{Either, LocalBoxFuture, select};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error::{DecodeError, DecodeFault};
@@ -118,6 +119,23 @@ impl Cx {
         may_wait
     }
 
+    /// Runs `commit`, which may wait for followers. If that takes long, the request makes way for others.
+    #[cold]
+    pub(super) fn make_way_during<'a, T: 'a>(
+        &'a self,
+        commit: impl Future<Output = T> + 'a,
+    ) -> LocalBoxFuture<'a, T> {
+        Box::pin(async move {
+            match select(pin!(commit), self.core.rt.sleep(COMMIT_SLOW)).await {
+                Either::Left((outcome, _)) => outcome,
+                Either::Right((_, commit)) => {
+                    self.claimed.step_aside(&self.core.conns, &self.conn);
+                    commit.await
+                }
+            }
+        })
+    }
+
     /// Whether the request may wait for the memory of its response, which other consumers hold until they
     /// have read theirs. If not, it must respond without records.
     pub(super) fn may_await_consumers(&self) -> bool {
@@ -147,6 +165,8 @@ impl Cx {
     }
 }
 
+/// A commit that takes longer probably waits for a follower that hangs.
+const COMMIT_SLOW: Duration = Duration::from_millis(100);
 /// The pause of a connection whose request could not wait for the memory of its response.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Size limit for all requests except Produce. The names and configs of [`ELEMENTS_MAX`] elements

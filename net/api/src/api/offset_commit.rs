@@ -94,7 +94,9 @@ async fn commit(
         knows_epochs: cx.version >= 9,
         offsets,
     };
-    let outcome = cx.call(core, CommitOffsets { shard, request }).await;
+    let call = cx.call(core, CommitOffsets { shard, request });
+    let outcome =
+        if cx.claimed.is_in_class() { cx.make_way_during(call).await } else { call.await };
     match outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
         // Clients before v9 do not expect GROUP_ID_NOT_FOUND here.
         Err(ErrorCode::GROUP_ID_NOT_FOUND) if cx.version < 9 => Err(ErrorCode::ILLEGAL_GENERATION),

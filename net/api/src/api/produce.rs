@@ -66,7 +66,9 @@ pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     drop(frame.bytes);
     let _kept =
         reserved.take_if(|_| plan.has_long_names() || cx.core.rt.planted(Plant::KeptFrames));
-    if txn.is_some() || plan.needs_other_cores {
+    if plan.parts.len() > 1 && cx.claimed.is_in_class() {
+        cx.make_way_during(call_owners(cx, &mut plan, (acks, timeout, txn), reserved)).await;
+    } else if txn.is_some() || plan.needs_other_cores {
         // Boxed, so that it does not set the size of every request's future.
         Box::pin(call_owners(cx, &mut plan, (acks, timeout, txn), reserved)).await;
     } else if let Some(bytes) = plan.routed_bytes {

@@ -21,7 +21,8 @@ use crate::core::deadlines::millis;
 pub(crate) struct Topics {
     image: RefCell<Arc<Image>>,
     config: RefCell<Config>,
-    /// Counts the changes of the metadata that groups depend on. Empty records and producer ids are none.
+    /// The metadata offset of the last change that groups depend on, which empty records are not. Groups store
+    /// it, so equal versions must mean equal metadata on any node.
     version: Cell<i64>,
     /// The hashes of the subscribed topics, each with the state of the topic that it is of.
     hashes: RefCell<BTreeMap<Uuid, (Weak<Topic>, u64)>>,
@@ -66,7 +67,9 @@ impl Topics {
             && ptr::eq(old.acls(), new.acls())
             && ptr::eq(old.configs(), new.configs())
             && ptr::eq(old.features(), new.features());
-        self.version.update(|version| version + i64::from(!is_same));
+        if !is_same {
+            self.version.set(new.provenance().end.0);
+        }
     }
 }
 

@@ -86,7 +86,8 @@ pub struct Cached {
     pub log_start: i64,
     /// The requests since the partition last changed or was offered a rest.
     pub quiet_requests: u8,
-    /// The session epoch of that offer, or 0 if the partition has changed since.
+    /// The session epoch of that offer, or 0 if the partition has changed since. It is −1 if only the client's
+    /// position has, so that the owner core may still have a registration.
     pub offered_at: i32,
 }
 

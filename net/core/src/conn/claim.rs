@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use wire::plant::Plant;
 
 use super::budget::{Ticket, narrow};
-use super::memory::{Class, OWN_REQUEST_BYTES};
+use super::memory::{Class, OWN_COMMIT_BYTES, OWN_REQUEST_BYTES};
 use super::{Conn, ConnCore};
 use crate::core::budgets::BudgetId;
 
@@ -26,7 +26,7 @@ enum Held {
 struct Outgrown {
     ticket: Option<Ticket>,
     /// Its share of `pipelined`, which keeps further requests from following.
-    _share: Ticket,
+    share: Ticket,
 }
 
 impl Default for Held {
@@ -97,7 +97,7 @@ impl Claim {
         if let Some(mut share) = ticket.filter(|it| it.budget() == BudgetId::Pipelined) {
             let most = memory.budget(BudgetId::Pipelined).usual_bytes_max();
             share.resize(share.bytes() + bytes.min(most));
-            self.0.set(Held::Other(Some(Box::new(Outgrown { ticket: None, _share: share }))));
+            self.0.set(Held::Other(Some(Box::new(Outgrown { ticket: None, share }))));
         }
         let frame_bytes = (start_bytes as usize).min(OWN_REQUEST_BYTES);
         let _frame = memory.budget(BudgetId::Connections).force(frame_bytes, holder);
@@ -105,6 +105,32 @@ impl Claim {
         let mut ticket = memory.requests(class).acquire(start_bytes as usize + bytes, holder).await;
         ticket.start_bytes = start_bytes;
         self.keep_if(true, ticket);
+    }
+
+    /// Whether other requests may be queued behind this one's reservation.
+    #[inline]
+    pub fn is_in_class(&self) -> bool {
+        let is_own =
+            |it: &Ticket| matches!(it.budget(), BudgetId::Connections | BudgetId::Pipelined);
+        self.take().is_some_and(|ticket| self.keep_if(!is_own(&ticket), ticket))
+    }
+
+    /// Moves the reservation out of the budget of its class, because the request waits for a slow follower.
+    /// Otherwise it would delay the large requests for other partitions.
+    #[cold]
+    pub fn step_aside(&self, core: &ConnCore, conn: &Conn) {
+        let Some(ticket) = self.take() else { return };
+        if ticket.bytes() > OWN_COMMIT_BYTES || core.memory.is_shared {
+            self.keep_if(true, ticket);
+            return;
+        }
+        let mut moved = match self.0.take() {
+            Held::Other(Some(outgrown)) => outgrown.share,
+            _ => core.memory.budget(BudgetId::Connections).force(0, conn.watch.holdings()),
+        };
+        moved.resize(ticket.bytes());
+        moved.start_bytes = ticket.start_bytes;
+        self.0.set(Held::Usual(moved));
     }
 
     /// Moves the reservation to the memory for long polls, so that the request may wait for records. Returns

@@ -22,7 +22,11 @@ pub enum CloseReason {
     #[error("stopped sending in the middle of a request")]
     StalledFrame,
     /// The peer did not read its response.
-    #[error("did not read its response within odradek.response.progress.timeout.ms")]
+    #[error(
+        "did not read its response within odradek.response.progress.timeout.ms, of which it gets a \
+         tenth for each 256 KiB while others wait for the response's memory; check its network, or \
+         raise odradek.fetch.pinned.bytes"
+    )]
     SlowReader,
     /// The peer does not speak Kafka's protocol.
     #[error("sent {0}")]

@@ -147,7 +147,9 @@ impl Memory {
 /// What a connection may hold for one request without queueing: a small frame and a hundred partitions, or
 /// about 190 partitions of a Fetch.
 pub const OWN_REQUEST_BYTES: usize = 128 << 10;
-/// The same amount covers the lasting registrations of a consumer that waits for so many partitions.
+/// What it may hold for a request that waits for a slow follower: about 800 partitions.
+pub const OWN_COMMIT_BYTES: usize = 512 << 10;
+/// The amount for a request also covers the lasting registrations of a consumer that waits for so many partitions.
 pub const OWN_PARTITIONS: usize = 190;
 /// The records that a response to a consumer may pin without queueing.
 pub const OWN_RESPONSE_BYTES: usize = 64 << 10;

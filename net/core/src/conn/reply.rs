@@ -235,9 +235,26 @@ impl Records {
         self.slices.iter().map(Slice::region_bytes).sum()
     }
 
+    /// Makes `memory` match what the slices pin. They are copied if that is more than its budget can give.
+    #[inline]
+    pub fn fit_into(&mut self, memory: &mut Ticket) {
+        self.relieve(2 * memory.bytes());
+        if !memory.try_resize(self.pinned_bytes()) {
+            self.copy_out();
+            memory.resize(self.pinned_bytes());
+        }
+    }
+
+    #[cold]
+    fn copy_out(&mut self) {
+        for slice in self.slices.iter_mut().filter(|it| it.len() < it.region_bytes()) {
+            *slice = Slice::from_vec(slice.to_vec());
+        }
+    }
+
     /// If the slices pin more than `bytes_max` of cache, copies those that pin much more than their
     /// own length.
-    pub fn relieve(&mut self, bytes_max: usize) {
+    fn relieve(&mut self, bytes_max: usize) {
         if self.pinned_bytes() <= bytes_max {
             return;
         }

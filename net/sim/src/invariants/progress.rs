@@ -89,7 +89,7 @@ fn unexcused(history: &PressureHistory, wait: &Wait) -> Duration {
             Needs::Brokers(brokers) if brokers.contains(&stall.node.0) => stall.ended,
             Needs::Controller(broker) if broker == stall.node.0 => stall.ended,
             Needs::Controller(_) if stall.is_active_controller => match stall.is_pause {
-                true => replaced(history, stall),
+                true => (replaced(history, stall) + DISCOVERY).min(stall.ended),
                 false => stall.ended,
             },
             _ => continue,
@@ -107,6 +107,8 @@ const WAIT_MAX: Duration = Duration::from_secs(4);
 const LIGHT_WAIT_MAX: Duration = Duration::from_millis(600);
 /// The time that a node gets to catch up after a stall.
 const RECOVERY: Duration = Duration::from_secs(1);
+/// A broker asks for the successor of a hung controller only when its own fetch from that one has timed out.
+const DISCOVERY: Duration = Duration::from_secs(2);
 /// A decision against a stalled node may be committed this long after the stall.
 const AFTERMATH: Duration = Duration::from_secs(3);
 /// The quorum's fetch timeout, and a few split votes.
@@ -132,6 +134,6 @@ mod tests {
         assert_eq!(took(Needs::Brokers(&[1, 3]), 5, 23), s(5), "before the stall");
         assert_eq!(took(Needs::Brokers(&[1, 3]), 9, 40), s(19), "after it");
         assert_eq!(took(Needs::Brokers(&[1, 2]), 10, 21), s(11));
-        assert_eq!(took(Needs::Controller(1), 10, 21), s(7), "from the election on");
+        assert_eq!(took(Needs::Controller(1), 10, 21), s(5), "once it can know the successor");
     }
 }

@@ -128,11 +128,13 @@ mod tests {
     fn the_manual_lists_every_budget() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../cli/manual/reference/monitor.md");
         let page = std::fs::read_to_string(path).expect("it is there");
-        let head = "| budget | holds | if it stays full |\n|---|---|---|\n";
+        let head = "| budget | 256ths | holds | if it stays full |\n|---|--:|---|---|\n";
         let (before, rest) = page.split_once(head).expect("it has the table");
         let after = &rest[rest.find("\n## ").expect("a section follows")..];
-        let row =
-            |id: &BudgetId| format!("| `{}` | {} | {} |\n", id.name(), id.holds(), id.remedy());
+        let row = |id: &BudgetId| {
+            let share = id.share().map(|parts| parts.to_string()).unwrap_or_default();
+            format!("| `{}` | {share} | {} | {} |\n", id.name(), id.holds(), id.remedy())
+        };
         let rows: String = BudgetId::ALL.iter().map(row).collect();
         let rendered = format!("{before}{head}{rows}{after}");
         if std::env::var_os("UPDATE_DOCS").is_some() {

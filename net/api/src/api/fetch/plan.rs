@@ -65,6 +65,8 @@ pub(super) struct Plan {
     pub(super) is_node: bool,
     /// If the session has resting partitions, which `slots` lacks: signals that one of them has changed.
     pub(super) woken: Option<Rc<Signal>>,
+    /// In a session: the [ACLs](super::rest::acls_address) by which the partitions were authorized.
+    pub(super) acls_checked: usize,
 }
 
 /// One partition of the request, and the core that owns it.
@@ -185,6 +187,7 @@ impl Request {
             return Ok(());
         };
         (self.requested, plan.session) = (requested, SessionUse::Goes { id, epoch, holder });
+        plan.acls_checked = super::rest::acls_address(cx);
         if has_resting {
             self.lacks_epochs = lacks_epochs;
             plan.woken = cx.core.sessions.borrow().woken(id);
@@ -232,6 +235,7 @@ impl Plan {
             session: SessionUse::None,
             is_node: false,
             woken: None,
+            acls_checked: 0,
         }
     }
 

@@ -57,8 +57,7 @@ impl Plan {
             Some(reply) => (reply, take_records(found)),
         };
         if let Some(memory) = &mut pinned {
-            records.relieve(2 * memory.bytes());
-            memory.resize(records.pinned_bytes());
+            records.fit_into(memory);
         }
         if let Reply::Send(response) = &mut reply {
             response.set_records(records, pinned);

@@ -72,8 +72,7 @@ pub(super) fn build(
         ..ShareFetchResponse::default()
     };
     if let Some(memory) = &mut pinned {
-        records.relieve(2 * memory.bytes());
-        memory.resize(records.pinned_bytes());
+        records.fit_into(memory);
     }
     cx.reply_with(&response, records, pinned)
 }

@@ -28,6 +28,14 @@ macro_rules! budgets {
                 match self { $(Self::$id => $remedy,)* }
             }
 
+            /// Which part of `cores.memory.bytes` the limit is, in 256ths. `None` if it does not follow from that alone.
+            pub fn share(self) -> Option<u64> {
+                match match self { $(Self::$id => $limit,)* } {
+                    Limit::Parts(parts) => Some(parts),
+                    Limit::Key(_) | Limit::ByConnection => None,
+                }
+            }
+
             /// The limit for the whole node.
             pub(super) fn limit(self, config: &Config) -> Option<u64> {
                 let limit: Limit = match self { $(Self::$id => $limit,)* };
@@ -98,13 +106,13 @@ budgets! {
         "check that the followers keep up, add brokers, or give the producers quotas";
     Polls "polls" = Parts(8),
         "long polls of many partitions",
-        "give each consumer fewer partitions of this broker, or raise cores.memory.bytes";
+        "give each consumer fewer partitions of this broker, or raise cores.memory.bytes and restart the node";
     Responses "responses" = Key(|config| config.node_memory().pinned),
         "records in responses that consumers have not read yet",
         "check the consumers' network, lower their fetch.max.bytes, or raise odradek.fetch.pinned.bytes";
     ReplicaResponses "replica_responses" = Parts(12),
         "records in responses that followers have not read yet",
-        "check the followers and their network, or raise cores.memory.bytes";
+        "check the followers and their network, or raise cores.memory.bytes and restart the node";
     Buffers "buffers" = Parts(16),
         "the buffers that connections receive into", MORE_MEMORY;
     TransactionFrames "transaction_frames" = Key(|config| config.node_memory().requests / 2),
@@ -122,10 +130,13 @@ budgets! {
 
 const PARTS: u64 = 256;
 
-const CHECK_REPLICAS: &str = "check that the followers keep up, or raise cores.memory.bytes";
-const CHECK_CONTROLLER: &str = "check the controllers and their disks, or raise cores.memory.bytes";
-const FEWER_REQUESTS: &str = "give these clients a request quota, or raise cores.memory.bytes";
-const MORE_MEMORY: &str = "raise cores.memory.bytes";
+const CHECK_REPLICAS: &str =
+    "check that the followers keep up, or raise cores.memory.bytes and restart the node";
+const CHECK_CONTROLLER: &str =
+    "check the controllers and their disks, or raise cores.memory.bytes and restart the node";
+const FEWER_REQUESTS: &str =
+    "give these clients a request quota, or raise cores.memory.bytes and restart the node";
+const MORE_MEMORY: &str = "raise cores.memory.bytes and restart the node";
 
 #[cfg(test)]
 mod tests {

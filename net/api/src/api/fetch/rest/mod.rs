@@ -58,7 +58,7 @@ impl Plan {
     pub(super) fn continues(&self, cx: &Cx, reader: &Reader) -> bool {
         let Reader { bound, replica, rack, is_node, acls, .. } = reader;
         (self.bound, self.replica, &self.rack, self.is_node) == (*bound, *replica, rack, *is_node)
-            && cx.core.with_image(|image| Arc::as_ptr(image.shared_acls()) == acls.as_ptr())
+            && acls_address(cx) == acls.as_ptr().addr()
             && !may_be_cut_off(cx)
     }
 
@@ -77,7 +77,10 @@ impl Plan {
     pub(super) fn offer_rests(&self, cx: &Cx, id: i32) {
         let taken = cx.core.sessions.borrow_mut().take_offers(id, || self.reader(cx));
         let Some(Quiet { list, offers: quiet, from_followers, is_small }) = taken else { return };
-        if from_followers != self.from_followers
+        // The permissions were checked before the long poll.
+        let has_same_acls = self.acls_checked == acls_address(cx);
+        if !has_same_acls
+            || from_followers != self.from_followers
             || may_be_cut_off(cx)
             || list.offers_in_flight.load(Relaxed) > cx.core.cores()
         {
@@ -100,6 +103,11 @@ impl Plan {
             notify(&cx.core, core, RestNotice::Offer(offers));
         }
     }
+}
+
+/// Changes with the ACLs.
+pub(super) fn acls_address(cx: &Cx) -> usize {
+    cx.core.with_image(|image| Arc::as_ptr(image.shared_acls()).addr())
 }
 
 fn as_news(replica: FetchingReplica) -> FetchingReplica {

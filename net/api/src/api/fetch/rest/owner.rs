@@ -59,7 +59,7 @@ struct Bell {
     key: PartitionKey,
     offer: Offer,
     has_rung: AtomicBool,
-    queue: flume::WeakSender<Arc<Bell>>,
+    queue: flume::WeakSender<Arc<Self>>,
 }
 
 impl Wake for Bell {

@@ -315,7 +315,7 @@ impl Session {
             }
             let cached = self.order.get_mut(place).expect("a partition rests or is in `order`");
             let before = std::mem::replace(&mut cached.requested.want, requested.want);
-            (cached.quiet_requests, cached.offered_at) = (0, 0);
+            (cached.quiet_requests, cached.offered_at) = (0, -i32::from(cached.offered_at != 0));
             // Followers may serve a consumer once it has all leader epochs.
             if before.epoch == LeaderEpoch::NONE && requested.want.epoch != LeaderEpoch::NONE {
                 self.wake_all();

@@ -43,6 +43,8 @@ struct Watch {
     /// Registrations for high watermarks that can advance without giving the client more to read.
     commits: Vec<ReadableFuture>,
     commit_notices: u8,
+    /// What it counts towards [`WEIGHT_MAX`].
+    weight: usize,
     alarm: Arc<Alarm>,
 }
 
@@ -73,7 +75,7 @@ impl Watches {
     /// Ends a watch without a notice. Returns whether it existed.
     pub(super) fn remove(&self, id: WatchId) -> bool {
         let Some(watch) = self.by_id.borrow_mut().remove(&id) else { return false };
-        self.weight.set(self.weight.get() - weight(watch.partitions.len()));
+        self.weight.set(self.weight.get() - watch.weight);
         watch.alarm.changes.fetch_add(1, Ordering::Release);
         true
     }
@@ -100,7 +102,7 @@ impl Serve<ApiCore> for WatchedFetch {
             if has_room
                 && (despite_records || found.iter().flatten().all(|found| found.available == 0))
             {
-                watched = start(&core, &call, found, id, changes);
+                watched = start(&core, &call, found, (id, changes), is_small);
             }
         };
         let mut found = Fetched::new();
@@ -114,8 +116,8 @@ fn start(
     core: &Rc<ApiCore>,
     call: &FetchCall,
     found: &Fetched,
-    id: WatchId,
-    changes: Arc<AtomicU64>,
+    (id, changes): (WatchId, Arc<AtomicU64>),
+    is_small: bool,
 ) -> Option<Vec<WatchedPart>> {
     let watches = &core.fetch_watches;
     let mut parts = Vec::with_capacity(call.parts.len());
@@ -137,13 +139,14 @@ fn start(
     let ends = ends.collect();
     let queue = watches.changed.get_or_init(|| spawn_notifier(core)).clone();
     let alarm = Arc::new(Alarm { id, changes, is_queued: AtomicBool::new(false), queue });
+    let weight = if is_small { 0 } else { weight(watched.len()) };
     let mut watch =
-        Watch { partitions, bound, ends, commits: Vec::new(), commit_notices: 0, alarm };
+        Watch { partitions, bound, ends, commits: Vec::new(), commit_notices: 0, weight, alarm };
     if watch.must_end() {
         return None;
     }
     watch.await_commits();
-    watches.weight.set(watches.weight.get() + weight(watched.len()));
+    watches.weight.set(watches.weight.get() + weight);
     watches.by_id.borrow_mut().insert(id, watch);
     Some(watched)
 }
