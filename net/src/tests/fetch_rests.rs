@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use engine::rt::Rt;
 use futures_util::future::join;
+use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
+use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
 use super::fetch_watches::{ACLS, deny_reading, with_records, write};
 use super::many_cores::{Brokers, Consumer};
@@ -90,6 +92,24 @@ fn a_seek_and_a_new_log_start_wake_a_partition() {
         let starts: Vec<_> =
             consumer.fetch().await.iter().map(|it| (it.partition, it.log_start)).collect();
         assert_eq!(starts, [(0, 1)]);
+    });
+}
+
+#[test]
+fn a_deletion_ends_a_long_poll_of_resting_partitions() {
+    Brokers::start(&[2], PARTITIONS, &[]).run(async |rt, addrs| {
+        let (mut consumer, mut admin) =
+            (resting(&rt, addrs[0]).await, Client::connect(&rt, addrs[0]).await);
+        let topics = vec![DeleteTopicState { name: Some("t"), ..Default::default() }].into();
+        let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() };
+        let deleting = async {
+            rt.sleep(SECOND).await;
+            admin.call(ApiKey::DeleteTopics, 6, &request, |_| ()).await.expect("a response");
+        };
+        let began = rt.now();
+        let received = join(consumer.fetch(), deleting).await.0;
+        assert!(received.iter().any(|it| it.error != ErrorCode::NONE), "{received:?}");
+        assert!(rt.now().since(began) < 3 * SECOND);
     });
 }
 

@@ -189,6 +189,28 @@ fn consumers_that_wait_for_slower_ones_hold_no_memory_that_other_requests_need()
 }
 
 #[test]
+fn a_consumer_that_was_turned_away_queues_with_its_next_fetch() {
+    let full = Full::start(1, 1);
+    full.whole.run(async move |rt, addr| {
+        let client = Client::connect(&rt, addr).await;
+        client.send(&produce("t0", 1, 900_000)).await.expect("sent");
+        first_offset(&client).await;
+        let mut others = Vec::new();
+        for _ in 0..12 {
+            others.push(Client::connect(&rt, addr).await);
+            others.last().expect("one").send(&poll("t0", 300, -1)).await.expect("sent");
+        }
+        rt.sleep(SECOND).await;
+        let mut has_records = Vec::new();
+        for _ in 0..2 {
+            client.send(&poll("t0", 300, -1)).await.expect("sent");
+            has_records.push(client.recv_frame().await.expect("a response").len() > 900_000);
+        }
+        assert_eq!(has_records, [false, true]);
+    });
+}
+
+#[test]
 fn the_first_fetch_of_a_follower_takes_none_of_the_clients_memory() {
     let full = Full::start(1, 0);
     let _follower = full.whole.run(async move |rt, addr| {

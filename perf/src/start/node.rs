@@ -162,7 +162,11 @@ impl Node {
     /// How the process has ended, with the end of its log; `None` while it runs.
     pub(super) fn ending(&self) -> Option<String> {
         let status = self.process.child().try_wait().ok()??;
-        Some(format!("the node at {} has ended with {status}:\n{}", self.address, self.log_tail()))
+        let log = fs::read_to_string(self.home.join("log")).unwrap_or_default();
+        // The lines of a shutdown may follow its cause.
+        let cause = log.lines().find(|line| line.contains("ERROR") || line.contains("panicked"));
+        let (address, cause) = (&self.address, cause.unwrap_or("no error is logged"));
+        Some(format!("the node at {address} has ended with {status}: {cause}\n{}", self.log_tail()))
     }
 
     fn log_tail(&self) -> String {

@@ -28,6 +28,16 @@ pub struct FetchWatches {
     signal: Rc<Signal>,
 }
 
+/// How a connection's last Fetch request has ended, as far as that matters to the next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LastFetch {
+    Usual,
+    /// It has found no records in several partitions.
+    Idle,
+    /// It has found records, but could neither get nor wait for the memory of its response.
+    TurnedAway,
+}
+
 /// The fields of a request that decide what it may see. Watches serve only requests with the same.
 #[derive(PartialEq, Eq)]
 pub struct WatchReader {

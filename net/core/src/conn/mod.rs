@@ -44,7 +44,7 @@ use engine::meter::Counter;
 use engine::rt::{Instant, Stream};
 
 use self::close::{CloseReason, Severity};
-use self::fetch_watches::FetchWatches;
+use self::fetch_watches::{FetchWatches, LastFetch};
 use self::flow::Ending;
 pub use self::lane::Order;
 use self::loans::Loans;
@@ -85,8 +85,7 @@ pub struct Conn {
     pub loans: Loans,
     /// The watches that the last Fetch request has left for the next.
     pub fetch_watches: Cell<Option<Box<FetchWatches>>>,
-    /// Whether that request was for several partitions, and got no records.
-    pub has_fetched_nothing: Cell<bool>,
+    pub last_fetch: Cell<LastFetch>,
     /// A fetch session for which this core had no room, and the core that holds it.
     pub session_holder: Cell<Option<(i32, CoreId)>>,
     /// The share sessions that were opened on it, except one that a running request has taken out.
@@ -125,7 +124,7 @@ impl Conn {
             of_registered: Cell::new(false),
             loans: Loans::default(),
             fetch_watches: Cell::new(None),
-            has_fetched_nothing: Cell::new(false),
+            last_fetch: Cell::new(LastFetch::Usual),
             session_holder: Cell::new(None),
             share_sessions: RefCell::default(),
             host: host_of(identity.peer.ip()).into(),

@@ -45,6 +45,7 @@ pub use self::quorum::METADATA_TOPIC;
 use super::Cx;
 use crate::calls::fetch::Fetched;
 use crate::conn::budget::Ticket;
+use crate::conn::fetch_watches::LastFetch;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -53,6 +54,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         return quorum::handle(cx, frame).await;
     }
     let mut plan = Plan::empty();
+    if cx.conn.last_fetch.get() == LastFetch::TurnedAway {
+        Box::pin(plan.reserve_first(cx, &frame)).await;
+    }
     // The request's lists are freed before the long poll.
     {
         let mut request = plan::Request::default();
@@ -73,7 +77,12 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             plan.fetch(cx, &mut found).await
         }
     };
-    cx.conn.has_fetched_nothing.set(plan.slots.len() > 1 && !plan::has_records(&found));
+    let is_idle = plan.slots.len() > 1 && !plan::has_records(&found);
+    cx.conn.last_fetch.update(|last| match last {
+        LastFetch::TurnedAway => last,
+        _ if is_idle => LastFetch::Idle,
+        _ => LastFetch::Usual,
+    });
     plan.build_response(cx, &mut found, memory).await
 }
 

@@ -1,5 +1,6 @@
 //! The plan of a fetch: its partitions and limits, from the request and its fetch session, if any.
 
+use std::cell::Cell;
 use std::mem::take;
 use std::pin::pin;
 use std::rc::Rc;
@@ -29,6 +30,7 @@ use crate::calls::fetch::{
 };
 use crate::calls::sessions::{RequestedPartition, Resumed, Resuming, TopicRef};
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
+use crate::conn::fetch_watches::LastFetch;
 use crate::conn::memory::{OWN_FOLLOWER_RESPONSE_BYTES, OWN_RESPONSE_BYTES};
 use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
@@ -67,6 +69,8 @@ pub(super) struct Plan {
     pub(super) woken: Option<Rc<Signal>>,
     /// In a session: the [ACLs](super::rest::acls_address) by which the partitions were authorized.
     pub(super) acls_checked: usize,
+    /// Memory for the response's records, from [`Plan::reserve_first`].
+    reserved: Cell<Option<Ticket>>,
 }
 
 /// One partition of the request, and the core that owns it.
@@ -236,6 +240,7 @@ impl Plan {
             is_node: false,
             woken: None,
             acls_checked: 0,
+            reserved: Cell::new(None),
         }
     }
 
@@ -336,6 +341,7 @@ impl Plan {
             Some(charge) => charge,
             None => {
                 if !cx.conn.of_replica.get() && !cx.may_await_consumers() {
+                    cx.conn.last_fetch.set(LastFetch::TurnedAway);
                     return None;
                 }
                 let own_bytes = match cx.conn.of_registered.get() {
@@ -379,7 +385,23 @@ impl Plan {
     /// Reserves memory for the response's records, if some is free.
     #[inline]
     pub(super) fn try_reserve(&self, cx: &Cx) -> Option<Ticket> {
-        pinned(cx).try_acquire(self.max_bytes, cx.conn.watch.holdings())
+        let Some(mut reserved) = self.reserved.take() else {
+            return pinned(cx).try_acquire(self.max_bytes, cx.conn.watch.holdings());
+        };
+        reserved.resize(reserved.bytes().min(self.max_bytes));
+        Some(reserved)
+    }
+
+    /// Queues for the response's memory before the request is decoded, while it holds nothing that others need.
+    /// Otherwise a consumer that was turned away would have no place in the queue, and might never be served.
+    pub(super) async fn reserve_first(&self, cx: &Cx, frame: &Frame) {
+        cx.conn.last_fetch.set(LastFetch::Usual);
+        if frame.ticket.is_none() {
+            let line = pin!(pinned(cx).acquire(PRESSED_BYTES, 0, cx.conn.watch.holdings()));
+            if let Either::Right((reserved, _)) = select(pin!(cx.lost()), line).await {
+                self.reserved.set(Some(reserved));
+            }
+        }
     }
 
     #[inline]

@@ -66,9 +66,14 @@ impl Plan {
     pub(super) async fn add_woken(&mut self, cx: &Cx) {
         let SessionUse::Goes { id, epoch, .. } = self.session else { return };
         let woken = cx.core.sessions.borrow_mut().add_woken(id, epoch);
-        if !woken.is_empty() {
-            cx.claim(self.slots.len() + woken.len()).await;
+        let (known, has_session) = (self.slots.len(), woken.is_some());
+        if let Some(woken) = woken.filter(|woken| !woken.is_empty()) {
+            cx.claim(known + woken.len()).await;
             self.resolve(cx, &woken);
+        }
+        // An error does not wait for records.
+        if !has_session || self.slots[known..].iter().any(|slot| slot.place.is_err()) {
+            self.min_bytes = 0;
         }
     }
 

@@ -188,13 +188,13 @@ impl Sessions {
         self.woken(id).inspect(|signal| signal.raise());
     }
 
-    /// Adds the partitions that have woken to the request at `epoch`, behind its others, and returns them.
-    pub(crate) fn add_woken(&mut self, id: i32, epoch: i32) -> Vec<RequestedPartition> {
-        let session = self.by_id.get_mut(&id).filter(|it| it.epoch == next_epoch(epoch));
-        let Some(session) = session else { return Vec::new() };
+    /// Adds the partitions that have woken to the request at `epoch`, behind its others, and returns them. Returns
+    /// `None` if the session has ended or has gone on without that request.
+    pub(crate) fn add_woken(&mut self, id: i32, epoch: i32) -> Option<Vec<RequestedPartition>> {
+        let session = self.by_id.get_mut(&id).filter(|it| it.epoch == next_epoch(epoch))?;
         let first = session.next_place;
         session.append_woken();
-        session.order.range(first..).map(|(_, cached)| cached.requested.clone()).collect()
+        Some(session.order.range(first..).map(|(_, cached)| cached.requested.clone()).collect())
     }
 
     /// Whether the last [`Sessions::settle`] has found partitions that may rest.
@@ -366,8 +366,8 @@ impl Session {
 
     #[cold]
     fn wake_all(&mut self) {
-        let Some(resting) = self.resting.take() else { return };
-        self.order.extend(resting.partitions);
+        let Some(mut resting) = self.resting.take() else { return };
+        self.order.extend(std::mem::take(&mut resting.partitions));
         for cached in self.order.values_mut() {
             (cached.quiet_requests, cached.offered_at) = (0, 0);
         }

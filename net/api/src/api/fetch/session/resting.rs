@@ -68,3 +68,10 @@ impl Resting {
         }
     }
 }
+
+impl Drop for Resting {
+    fn drop(&mut self) {
+        // A waiting request would not hear of these partitions any more.
+        self.woken.raise();
+    }
+}

@@ -33,7 +33,9 @@ use crate::broker::replicas::in_sync::repeat_interval;
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchLimits, FetchPart, FetchStep, Fetched, Found};
 use crate::calls::fetch_watch::{FetchedAndWatched, WatchNotice, WatchedFetch};
-use crate::conn::fetch_watches::{FetchWatch, FetchWatches, Need, WatchReader, WatchedCore};
+use crate::conn::fetch_watches::{
+    FetchWatch, FetchWatches, LastFetch, Need, WatchReader, WatchedCore,
+};
 use crate::conn::memory::OWN_PARTITIONS;
 use crate::core::Notice;
 use crate::error_codes::Coded;
@@ -67,7 +69,9 @@ impl Plan {
     /// each of them again would cost far more than the rest of the request.
     #[inline]
     pub(super) fn is_wide_and_idle(&self, cx: &Cx) -> bool {
-        self.slots.len() >= WIDE && self.replica.is_none() && cx.conn.has_fetched_nothing.get()
+        self.slots.len() >= WIDE
+            && self.replica.is_none()
+            && cx.conn.last_fetch.get() == LastFetch::Idle
     }
 
     /// Like [`Plan::locate`], but calls only the cores whose watches do not show that there is nothing to
