@@ -288,9 +288,16 @@ impl Ticket {
     /// Like [`Ticket::resize`], but grows only into bytes that are free.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
         let budget = &self.budget;
-        let can = bytes <= self.bytes()
-            || Rc::ptr_eq(budget.for_size(bytes), budget)
-                && budget.supply.covers(budget.used.get() + bytes - self.bytes());
+        (bytes <= self.bytes() || Rc::ptr_eq(budget.for_size(bytes), budget))
+            && self.try_grow(bytes)
+    }
+
+    /// Like [`Ticket::try_resize`], but the reservation may grow beyond a quarter of the budget.
+    #[inline]
+    pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
+        let budget = &self.budget;
+        let can =
+            bytes <= self.bytes() || budget.supply.covers(budget.used.get() + bytes - self.bytes());
         if can {
             self.resize(bytes);
         }

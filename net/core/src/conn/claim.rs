@@ -120,7 +120,9 @@ impl Claim {
     #[cold]
     pub fn step_aside(&self, core: &ConnCore, conn: &Conn) {
         let Some(ticket) = self.take() else { return };
-        if ticket.bytes() > OWN_COMMIT_BYTES || core.memory.is_shared {
+        if ticket.bytes().saturating_sub(ticket.start_bytes as usize) > OWN_COMMIT_BYTES
+            || core.memory.is_shared
+        {
             self.keep_if(true, ticket);
             return;
         }

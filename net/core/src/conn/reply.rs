@@ -239,7 +239,7 @@ impl Records {
     #[inline]
     pub fn fit_into(&mut self, memory: &mut Ticket) {
         self.relieve(2 * memory.bytes());
-        if !memory.try_resize(self.pinned_bytes()) {
+        if !memory.try_grow(self.pinned_bytes()) {
             self.copy_out();
             memory.resize(self.pinned_bytes());
         }

@@ -340,15 +340,15 @@ impl Plan {
         let charge = match charge {
             Some(charge) => charge,
             None => {
-                if !cx.conn.of_replica.get() && !cx.may_await_consumers() {
-                    cx.conn.last_fetch.set(LastFetch::TurnedAway);
-                    return None;
-                }
                 let own_bytes = match cx.conn.of_registered.get() {
                     true => OWN_FOLLOWER_RESPONSE_BYTES,
                     false => OWN_RESPONSE_BYTES,
                 };
                 let (bytes, holder) = (granted_bytes(seen(), &grants), cx.conn.watch.holdings());
+                if bytes > own_bytes && !cx.conn.of_replica.get() && !cx.may_await_consumers() {
+                    cx.conn.last_fetch.set(LastFetch::TurnedAway);
+                    return None;
+                }
                 let line = Box::pin(pinned(cx).acquire(bytes, own_bytes, holder));
                 match select(pin!(cx.lost()), line).await {
                     Either::Left(_) => return None,
