@@ -79,17 +79,21 @@ fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
     };
     let options = Options { plant: Some(plant), fault: needed_fault(plant), groups, ..options };
     let first = first_seed(plant);
-    (first..=SEEDS).chain(1..first).map(|seed| run(seed, options)).find(|outcome| {
-        let mut found = outcome.violations.iter().map(|violation| violation.invariant);
-        found.any(|invariant| watcher(plant).is_none_or(|watcher| watcher == invariant))
-    })
+    (first..=SEEDS.max(first + SEEDS / 2)).chain(1..first).map(|seed| run(seed, options)).find(
+        |outcome| {
+            let mut found = outcome.violations.iter().map(|violation| violation.invariant);
+            found.any(|invariant| watcher(plant).is_none_or(|watcher| watcher == invariant))
+        },
+    )
 }
 
 /// Where the search begins: for a bug that few seeds find, the one that this test has printed for it. If
 /// that seed no longer finds the bug, the search only takes longer.
 fn first_seed(plant: Plant) -> u64 {
     match plant {
+        Plant::KeptFrames => 106,
         Plant::CleanAfterLoss => 93,
+        Plant::OvertakenRequests => 9,
         Plant::LateEpoch | Plant::SecondCluster => 10,
         Plant::UncommittedChanges | Plant::JoinWithoutProducers => 8,
         Plant::EarlyIsr => 7,

@@ -15,6 +15,7 @@ use engine::rt::{DirWatch, Inbox, InboxSender, MeshPort, inbox, mesh};
 use crate::api::ApiCore;
 use crate::broker::core_moves::ForcedMove;
 use crate::core::Core;
+use crate::core::budgets::Budgets;
 use crate::core::certificates::Certificates;
 use crate::core::deadlines::millis;
 use crate::core::node::Node;
@@ -240,3 +241,15 @@ const CONTROL_CAPACITY: usize = 4;
 const ADMIN_REQUESTS_CAPACITY: usize = 4;
 /// Capacity of the channel between two cores: enough for the messages between two polls of a busy core.
 const MESH_CAPACITY: usize = 1024;
+
+/// Lets a simulation read a node's memory budgets. A node reports this once when it starts;
+/// see [`engine::rt::Rt::report`].
+#[derive(Debug)]
+pub struct MemoryProbe(pub(super) Arc<Node>);
+
+impl MemoryProbe {
+    #[must_use]
+    pub fn budgets(&self) -> &Budgets {
+        &self.0.resources.budgets
+    }
+}

@@ -18,7 +18,6 @@ mod cluster_id;
 mod founding;
 mod handle;
 mod listeners;
-mod memory_probe;
 mod prepare;
 mod roles;
 pub(crate) mod stop;
@@ -38,12 +37,13 @@ use engine::tier::Tier;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 pub(crate) use self::handle::core_starts_to_adopt;
-pub use self::handle::{Control, CoreStart, Handle, Ready, core_starts, core_starts_with};
+pub use self::handle::{
+    Control, CoreStart, Handle, MemoryProbe, Ready, core_starts, core_starts_with,
+};
 #[cfg(test)]
 pub(crate) use self::handle::{Probe, core_starts_probed};
 use self::handle::{Purpose, Role};
 use self::listeners::{bind, open};
-pub use self::memory_probe::MemoryProbe;
 use self::prepare::prepare;
 pub(crate) use self::roles::Roles;
 use crate::api::{self, ApiCore, receive};

@@ -10,8 +10,8 @@ use engine::rt::{Listener, Rt};
 use futures_util::future::{Either, select};
 use wire::plant::Plant;
 
+use super::handle::MemoryProbe;
 use super::listeners::{listening, outgoing};
-use super::memory_probe::MemoryProbe;
 use super::{BootError, Purpose, arrive, cluster_id};
 use crate::api;
 use crate::controller::check;

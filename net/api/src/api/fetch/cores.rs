@@ -25,7 +25,7 @@ impl Plan {
             }
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.try_reserve(cx);
-            let may_read = charge.as_ref().map(Ticket::bytes);
+            let may_read = self.limit_of(charge.as_ref());
             match &mut watches {
                 Some(watches) if is_checked && over && watches.are_untouched() => {}
                 None => self.locate(cx, found, over, may_read).await,

@@ -96,7 +96,7 @@ impl Plan {
         loop {
             let over = now >= deadline || cx.is_hurried();
             let charge = self.try_reserve(cx);
-            self.locate(cx, found, over, charge.as_ref().map(Ticket::bytes)).await;
+            self.locate(cx, found, over, self.limit_of(charge.as_ref())).await;
             let Some(until) = self.wait_until(cx, found, deadline, over) else {
                 if plan::has_records(found) {
                     return charge;

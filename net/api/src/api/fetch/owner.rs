@@ -13,6 +13,7 @@ use crate::api::ApiCore;
 use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant, Source};
+use crate::conn::budget::PRESSED_BYTES;
 use crate::core::replica_throttle::{ReplicaThrottle, Side};
 use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
@@ -293,14 +294,15 @@ fn take_grant(left: &mut Grant, part: &FetchPart, found: &Result<Found, ErrorCod
     Grant { max_bytes, at_least_one: std::mem::take(&mut left.at_least_one) }
 }
 
-/// The most bytes that a read within the per-partition limits in `grants` returns, not counting a
-/// first batch that exceeds its limit.
+/// The most bytes that a read within the per-partition limits in `grants` returns. The first batch
+/// may exceed its limit, and is taken to have at most the default of `message.max.bytes`.
 pub(super) fn granted_bytes<'a>(
     seen: impl IntoIterator<Item = (FetchPart, &'a Result<Found, ErrorCode>)>,
     grants: &[Grant],
 ) -> usize {
     let bytes = seen.into_iter().zip(grants).map(|((_, found), grant)| {
-        found.as_ref().map_or(0, |found| found.available.min(grant.max_bytes))
+        let most = grant.max_bytes.max(if grant.at_least_one { PRESSED_BYTES } else { 0 });
+        found.as_ref().map_or(0, |found| found.available.min(most))
     });
     bytes.sum()
 }

@@ -327,7 +327,7 @@ impl Plan {
         }
         let places: Parts<_> = self.parts().collect();
         let seen = || places.iter().map(|(slot, _, part)| (**part, &found[*slot]));
-        let max_bytes = charge.as_ref().map_or(PRESSED_BYTES.min(self.max_bytes), Ticket::bytes);
+        let max_bytes = charge.as_ref().map_or(PRESSED_BYTES, Ticket::bytes).min(self.max_bytes);
         let grants = grants(seen(), max_bytes);
         if !grants.iter().any(|grant| grant.is_some()) {
             if is_only_failures(found) {
@@ -385,11 +385,15 @@ impl Plan {
     /// Reserves memory for the response's records, if some is free.
     #[inline]
     pub(super) fn try_reserve(&self, cx: &Cx) -> Option<Ticket> {
-        let Some(mut reserved) = self.reserved.take() else {
-            return pinned(cx).try_acquire(self.max_bytes, cx.conn.watch.holdings());
-        };
-        reserved.resize(reserved.bytes().min(self.max_bytes));
-        Some(reserved)
+        // The first batch may exceed the client's limit.
+        let bytes = self.max_bytes.max(PRESSED_BYTES);
+        self.reserved.take().or_else(|| pinned(cx).try_acquire(bytes, cx.conn.watch.holdings()))
+    }
+
+    /// The bytes that may be read with this reservation.
+    #[inline]
+    pub(super) fn limit_of(&self, charge: Option<&Ticket>) -> Option<usize> {
+        charge.map(|charge| charge.bytes().min(self.max_bytes))
     }
 
     /// Queues for the response's memory before the request is decoded, while it holds nothing that others need.

@@ -107,16 +107,22 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         response.node = node(&cx.core, may_alter);
     }
     if wants(section::DIRS | section::REPLICAS) {
-        response.store = cx.core.engine.tier().map(|tier| tier.config.place());
-        response.credentials_failure =
-            cx.core.engine.tier().and_then(|tier| tier.store.credentials_failure());
-        response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
-        response.registry_failure = cx.core.registry.failure();
-        response.older_leaders = older_leaders::of(&viewer);
+        add_services(&viewer, &mut response);
     }
     cx.core.rt.yield_now().await;
     response.throttle_time_ms = cx.throttle_ms();
     cx.reply(&response)
+}
+
+/// Adds the state of tiered storage and of the schema registry.
+fn add_services(viewer: &Viewer<'_>, response: &mut DescribeFactsResponse) {
+    let cx = viewer.cx;
+    response.store = cx.core.engine.tier().map(|tier| tier.config.place());
+    response.credentials_failure =
+        cx.core.engine.tier().and_then(|tier| tier.store.credentials_failure());
+    response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
+    response.registry_failure = cx.core.registry.failure();
+    response.older_leaders = older_leaders::of(viewer);
 }
 
 /// The elements to reserve memory for: the node's own replicas, and the partitions, which need less than
