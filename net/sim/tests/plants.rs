@@ -91,7 +91,7 @@ fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
 /// that seed no longer finds the bug, the search only takes longer.
 fn first_seed(plant: Plant) -> u64 {
     match plant {
-        Plant::KeptFrames => 106,
+        Plant::KeptFrames => 168,
         Plant::CleanAfterLoss => 93,
         Plant::OvertakenRequests => 9,
         Plant::LateEpoch | Plant::SecondCluster => 10,
