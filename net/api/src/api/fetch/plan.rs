@@ -328,7 +328,7 @@ impl Plan {
         let places: Parts<_> = self.parts().collect();
         let seen = || places.iter().map(|(slot, _, part)| (**part, &found[*slot]));
         let max_bytes = charge.as_ref().map_or(PRESSED_BYTES, Ticket::bytes).min(self.max_bytes);
-        let grants = grants(seen(), max_bytes);
+        let mut grants = grants(seen(), max_bytes);
         if !grants.iter().any(|grant| grant.is_some()) {
             if is_only_failures(found) {
                 drop(charge);
@@ -348,6 +348,11 @@ impl Plan {
                 if bytes > own_bytes && !cx.conn.of_replica.get() && !cx.may_await_consumers() {
                     cx.conn.last_fetch.set(LastFetch::TurnedAway);
                     return None;
+                }
+                // The reservation does not cover the records that arrive during the wait.
+                for (grant, (_, found)) in grants.iter_mut().zip(seen()) {
+                    grant.max_bytes =
+                        grant.max_bytes.min(found.as_ref().map_or(0, |it| it.available));
                 }
                 let line = Box::pin(pinned(cx).acquire(bytes, own_bytes, holder));
                 match select(pin!(cx.lost()), line).await {
