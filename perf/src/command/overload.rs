@@ -97,6 +97,8 @@ pub(super) fn run(args: &OverloadArgs) -> Result<()> {
     }
     let faults: usize = columns.iter().map(Column::faults).sum();
     ensure!(faults == 0, "missed goals and failed measurements: {faults}, see above");
-    println!("Odradek has missed no goal.");
+    if columns.iter().any(|column| column.must_meet_goals) {
+        println!("Odradek has missed no goal.");
+    }
     Ok(())
 }

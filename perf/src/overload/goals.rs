@@ -47,7 +47,7 @@ pub(super) struct Round {
 pub(crate) struct Column {
     pub(super) label: String,
     /// The goals are Odradek's. Kafka's figures are only shown beside them.
-    pub(super) must_meet_goals: bool,
+    pub(crate) must_meet_goals: bool,
     pub(super) rounds: Vec<Round>,
     pub(super) note: Option<&'static str>,
 }
