@@ -89,6 +89,9 @@ pub(crate) struct SimArgs {
     /// Give three brokers little memory and more clients than fit, and let followers, controllers and disks stall.
     #[arg(long, conflicts_with_all = ["nodes", "groups", "tiered", "operations", "operator"])]
     pub(crate) pressure: bool,
+    /// Run the nodes as pods, whose addresses change and whose names resolve late, with proxies and closed ports.
+    #[arg(long, conflicts_with_all = ["nodes", "groups", "tiered", "operations", "operator", "pressure"])]
+    pub(crate) network: bool,
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
@@ -107,7 +110,7 @@ pub(crate) struct SweepArgs {
         long,
         value_name = "KIND",
         value_parser = sweep_kind,
-        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations", "operator", "pressure"]
+        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations", "operator", "pressure", "network"]
     )]
     pub(crate) sweep: Option<sim::SweepKind>,
     /// Try only these cases: HISTORY, HISTORY/REPLICAS or a case's name, with `*` for any text; may be repeated.

@@ -126,6 +126,9 @@ pub fn replay_command(seed: u64, options: Options) -> String {
     if options.is_under_pressure {
         return format!("odradek sim --pressure --seed {seed} --trace");
     }
+    if options.has_pods {
+        return format!("odradek sim --network --seed {seed} --trace");
+    }
     let nodes = match (options.nodes, options.controllers) {
         (1, _) => String::new(),
         (nodes, None) => format!("--nodes {nodes} "),

@@ -16,6 +16,8 @@
 //!
 //! `operator` starts a cluster as the manual says, and draws its operations and an operator's slips.
 //!
+//! `network` runs the nodes as pods: addresses are reused, names resolve late, and proxies accept for the dead.
+//!
 //! `pressure` gives a cluster little memory and more clients than fit, and stalls its nodes and disks.
 //!
 //! `sweep` does not draw faults, but tries every damage and every failed call over a few short histories.
@@ -37,11 +39,13 @@ mod cluster;
 mod faults;
 mod history;
 mod invariants;
+mod network;
 mod node;
 mod operator;
 mod options;
 mod pressure;
 mod record;
+mod requests;
 mod rng;
 mod run;
 mod sweep;

@@ -120,6 +120,12 @@ impl Node {
         self.life.as_ref().is_some_and(ready)
     }
 
+    /// Whether the node passes `/caughtupz`. The check lets a little time pass.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        let Some(life) = self.life.as_ref().filter(|_| self.is_ready()) else { return false };
+        self.world.block_on(Duration::from_secs(1), life.handle.is_caught_up()) == Some(true)
+    }
+
     /// Whether the node is not running: it has exited, was crashed, or was never started.
     pub(crate) fn has_ended(&self) -> bool {
         self.life.as_ref().is_none_or(Life::has_ended)

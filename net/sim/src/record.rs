@@ -4,6 +4,8 @@
 //! id u64 · filler · a sum over both, u64
 //! ```
 
+use engine::batch::{Batches, Records};
+use engine::rt::sim::Image;
 use twox_hash::XxHash3_64;
 
 /// A record's id: the number of its batch, and its index in the batch.
@@ -44,6 +46,26 @@ impl RecordId {
         (XxHash3_64::oneshot(rest) == u64::from_be_bytes(*sum))
             .then(|| Self(u64::from_be_bytes(*id)))
     }
+}
+
+/// The offsets and indexes of the client's records in these batches, each of which has one.
+pub(crate) fn records_in(bytes: &[u8]) -> Vec<(i64, usize)> {
+    let batches = Batches::new(bytes).map_while(Result::ok);
+    let records = batches.filter_map(|batch| {
+        let record = Records::new(batch.payload(), batch.records_count).ok()?.next()?.ok()?;
+        Some((batch.base_offset.0, RecordId::read(record.value?)?.batch()))
+    });
+    records.collect()
+}
+
+/// A file's bytes, without the blocks of zeros that a segment has at its end.
+pub(crate) fn bytes_of(file: &Image) -> Vec<u8> {
+    let used = file.blocks().take_while(|(_, block)| block.iter().any(|byte| *byte != 0));
+    // One more block, because the last batch may end with zeros.
+    let end = used.last().map_or(0, |(at, block)| at + 2 * block.len() as u64).min(file.size());
+    let mut bytes = vec![0; usize::try_from(end).expect("a small file")];
+    file.read(0, &mut bytes);
+    bytes
 }
 
 /// Pseudo-random bytes that filler is cut from, so that it hardly compresses.

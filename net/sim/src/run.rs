@@ -20,6 +20,7 @@ use crate::cluster;
 use crate::faults::{self, Fault};
 use crate::history::{Event, History, Place};
 use crate::invariants;
+use crate::network;
 use crate::node::{Node, draw_cores, node_settings, start_moves};
 use crate::operator;
 use crate::options::{Options, Outcome};
@@ -35,6 +36,7 @@ pub fn run(seed: u64, options: Options) -> Outcome {
     match options.nodes {
         _ if options.operator.is_some() => operator::run(seed, options),
         _ if options.is_under_pressure => pressure::run(seed, options),
+        _ if options.has_pods => network::run(seed, options),
         0 | 1 => Run::new(seed, options).finish(),
         _ => cluster::run(seed, options),
     }

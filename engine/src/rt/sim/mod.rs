@@ -40,7 +40,7 @@ pub use bucket::{Bucket, BucketCopy, BucketOptions, BucketStep};
 pub use disk::{
     CallFate, CallKind, Crash, DiskCall, DiskOp, DiskOptions, FileTree, Image, StoredFile,
 };
-pub use net::LinkOptions;
+pub use net::{Firewall, LinkOptions};
 pub use resolver::ResolverOptions;
 pub use sched::present;
 use sched::{Later, Sched};
@@ -147,7 +147,7 @@ impl World {
         id
     }
 
-    /// The node's address in the simulated network. Within a node, 127.0.0.1 works too.
+    /// The node's address until [`World::set_address`] changes it. Within a node, 127.0.0.1 works too.
     #[must_use]
     pub fn ip(&self, node: NodeId) -> IpAddr {
         ip_of(node).into()

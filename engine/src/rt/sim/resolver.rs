@@ -1,4 +1,4 @@
-//! The simulated name service: one table of hosts for the world, and a delay for each node.
+//! The simulated name service: a table of hosts for the world or for one node, and a delay for each node.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,6 +27,8 @@ impl Default for ResolverOptions {
 #[derive(Default)]
 pub(super) struct NameService {
     hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// The tables of the nodes that do not use the world's.
+    own_hosts: BTreeMap<NodeId, BTreeMap<String, Vec<IpAddr>>>,
     /// Options and the number of lookups so far.
     nodes: BTreeMap<NodeId, (ResolverOptions, u64)>,
 }
@@ -35,6 +37,12 @@ impl World {
     /// Gives a host name these addresses. Only `localhost` has one from the start.
     pub fn set_host(&self, host: &str, addresses: &[IpAddr]) {
         self.shared.name_service.borrow_mut().hosts.insert(host.to_owned(), addresses.to_vec());
+    }
+
+    /// Gives a node a table of its own, as a cache with old records does. It replaces the world's table.
+    pub fn set_hosts_of(&self, node: NodeId, hosts: &[(&str, IpAddr)]) {
+        let hosts = hosts.iter().map(|(host, ip)| ((*host).to_owned(), vec![*ip])).collect();
+        self.shared.name_service.borrow_mut().own_hosts.insert(node, hosts);
     }
 
     /// Sets the resolver's behaviour for the lookups that the node begins from now on.
@@ -56,7 +64,8 @@ impl Core {
         let (options, lookups) = service.nodes.entry(self.node()).or_default();
         *lookups += 1;
         let ResolverOptions { delay, fails } = *options;
-        let result = match service.hosts.get(lookup.host()) {
+        let hosts = service.own_hosts.get(&self.node()).unwrap_or(&service.hosts);
+        let result = match hosts.get(lookup.host()) {
             _ if fails => Err("temporary failure in name resolution".to_owned()),
             Some(ips) => Ok(ips.iter().map(|ip| SocketAddr::new(*ip, 0)).collect()),
             None if lookup.host() == "localhost" => Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]),

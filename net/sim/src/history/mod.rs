@@ -2,6 +2,7 @@
 //! only this.
 
 pub(crate) mod deliveries;
+pub(crate) mod network;
 pub(crate) mod operator;
 pub(crate) mod pressure;
 pub(crate) mod tier;

@@ -6,6 +6,8 @@ use std::time::Duration;
 use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
+use super::network::NetworkHistory;
+
 /// The part of a run's history that concerns the operator.
 #[derive(Debug, Default)]
 pub(crate) struct OperatorHistory {
@@ -16,6 +18,8 @@ pub(crate) struct OperatorHistory {
     pub observations: Vec<Observation>,
     /// The slips and disasters in words, with their times.
     pub slips: Vec<(Duration, String)>,
+    /// What only runs with pods record.
+    pub network: NetworkHistory,
 }
 
 /// A partition. The operator never uses a topic's name twice.

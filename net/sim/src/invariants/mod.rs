@@ -22,6 +22,7 @@ pub(crate) mod leftovers;
 mod liveness;
 mod log_start;
 mod memory;
+mod named_cluster;
 mod offsets;
 mod one_cluster;
 mod order;
@@ -103,6 +104,7 @@ const TABLE: &[(&str, Check)] = &[
     ("liveness", liveness::check),
     ("log_start", log_start::check),
     ("memory", memory::check),
+    ("named_cluster", named_cluster::check),
     ("offsets", offsets::check),
     ("one_cluster", one_cluster::check),
     ("order", order::check),

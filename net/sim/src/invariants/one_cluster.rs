@@ -6,6 +6,15 @@ use crate::history::History;
 use crate::history::operator::Observation;
 
 pub(super) fn check(history: &History, report: &mut Report) {
+    let members = &history.operator.network.members;
+    for (index, later) in members.iter().enumerate() {
+        let first = members.iter().find(|it| it.release == later.release).unwrap_or(later);
+        // A pod in the cluster of another release is the matter of `named_cluster`.
+        let is_new = members[..index].iter().all(|it| it.cluster_id != later.cluster_id);
+        if is_new && first.cluster_id != later.cluster_id {
+            report.violated(format!("{} and {} are in two clusters", first.pod, later.pod));
+        }
+    }
     for observation in &history.operator.observations {
         let Observation::Controllers { active, is_founding } = observation else { continue };
         let active: Vec<_> = active.iter().filter(|it| it.accepts_writes).collect();

@@ -14,11 +14,10 @@ use wire::primitives::Records;
 
 use super::Run;
 use super::machines::Standing;
-use super::requests::{Response, TIMEOUT_MS, succeeded};
 use super::site::Oddity;
-use super::truth::records_in;
 use crate::history::operator::{Observation, PartitionName, Promise, Written};
-use crate::record::RecordId;
+use crate::record::{RecordId, records_in};
+use crate::requests::{Response, TIMEOUT_MS, succeeded};
 
 impl Run {
     /// Lets time pass while the client writes.
@@ -46,7 +45,7 @@ impl Run {
         let records = &self.history.operator.records;
         let requests =
             batches.iter().map(|(index, to, it)| (*to, produce(&records[*index].at, it)));
-        let responses = self.send_all(12, &requests.collect::<Vec<_>>());
+        let responses = self.terminal().send_all(12, &requests.collect::<Vec<_>>());
         for ((index, leader, _), response) in batches.into_iter().zip(responses) {
             // What another node acknowledges may go to a cluster of its own, which the manual gives up.
             let machine = self.machine_at(&leader.to_string());

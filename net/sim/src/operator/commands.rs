@@ -24,9 +24,9 @@ use wire::msg::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, Update
 use wire::primitives::Uuid;
 
 use super::Run;
-use super::requests::{TIMEOUT_MS, succeeded};
 use super::site::CONTROLLER_PORT;
 use crate::history::operator::{PartitionName, Promise};
+use crate::requests::{TIMEOUT_MS, succeeded};
 
 /// The resource types of configs.
 pub(super) const TOPIC: i8 = 2;

@@ -16,10 +16,10 @@ use wire::primitives::Uuid;
 use super::machines::{START_MAX, Standing};
 use super::site::{Command, Roles};
 use super::slips::endangered;
-use super::truth::bytes_of;
 use super::{Run, SESSION};
 use crate::history::operator::{PartitionName, Promise};
 use crate::history::tier::PREFIX;
+use crate::record::bytes_of;
 
 impl Run {
     /// All voters but one lose their metadata, and that one may have only a backup. The operator follows

@@ -48,7 +48,7 @@ impl Run {
         let serving: Vec<_> =
             machines.iter().copied().filter(|it| self.nodes[*it].is_ready()).collect();
         let addresses: Vec<_> = serving.iter().map(|it| self.address(*it)).collect();
-        let facts = self.facts(&addresses, sections | section::NODE);
+        let facts = self.terminal().facts(&addresses, sections | section::NODE);
         serving.into_iter().zip(facts).filter_map(|(it, facts)| Some((it, facts.ok()?))).collect()
     }
 

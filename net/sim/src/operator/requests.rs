@@ -1,43 +1,16 @@
-//! Sends requests, and runs the world until they have ended. Each has a connection of its own, and is tried
-//! once.
+//! Chooses the brokers to which the operator sends requests.
 
-use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::time::Duration;
 
-use futures_util::future::{Either, select};
-use operations::survey::{Facts, Missing, Survey};
-use wire::client::{Client, Sent};
-use wire::error_code::ErrorCode;
-use wire::msg::describe_facts::{DescribeFactsRequest, section};
+use operations::survey::Survey;
 use wire::schema::Message;
 
 use super::Run;
-use crate::client::frame_from;
-
-/// A response, or why there is none.
-pub(super) struct Response(Sent, io::Result<Vec<u8>>);
-
-impl Response {
-    pub(super) fn read<'r, R: Message<'r>>(&'r self) -> Result<R, String> {
-        let frame = self.1.as_ref().map_err(ToString::to_string)?;
-        self.0.read(frame).map_err(|error| error.to_string())
-    }
-}
+use crate::requests::{Hosts, Response, Terminal};
 
 impl Run {
-    /// Sends all requests at once.
-    pub(super) fn send_all<'q, Q: Message<'q>>(
-        &self,
-        version: i16,
-        requests: &[(SocketAddr, Q)],
-    ) -> Vec<Response> {
-        let encoded = requests.iter().map(|(to, request)| {
-            let encoded = Client::new("operator").request_in(version, request);
-            (*to, encoded.expect("the operator knows its versions"))
-        });
-        self.exchange(encoded.collect())
+    pub(super) fn terminal(&self) -> Terminal<'_> {
+        Terminal { world: &self.world, hosts: Hosts::new() }
     }
 
     pub(super) fn send<'q, Q: Message<'q>>(
@@ -46,7 +19,7 @@ impl Run {
         version: i16,
         request: Q,
     ) -> Response {
-        self.send_all(version, &[(to, request)]).remove(0)
+        self.terminal().send(to, version, request)
     }
 
     /// Sends a request to any broker of the real cluster.
@@ -59,84 +32,9 @@ impl Run {
         Ok(self.send(self.address(via), version, request))
     }
 
-    fn exchange(&self, frames: Vec<(SocketAddr, (Vec<u8>, Sent))>) -> Vec<Response> {
-        let rt = self.world.client_rt();
-        let all = async move {
-            let one = async |(to, (frame, sent)): (SocketAddr, (Vec<u8>, Sent))| {
-                let exchange = pin!(async {
-                    let stream = rt.connect(to).await?;
-                    stream.send(&[&frame]).await?;
-                    frame_from(&stream).await
-                });
-                match select(exchange, rt.sleep(TIMEOUT)).await {
-                    Either::Left((response, _)) => Response(sent, response),
-                    Either::Right(_) => Response(sent, Err(io::ErrorKind::TimedOut.into())),
-                }
-            };
-            cold::join_all(frames.into_iter().map(one)).await
-        };
-        self.world.block_on(2 * TIMEOUT, all).expect("every request has a timeout")
-    }
-
-    /// The facts of the nodes at these addresses.
-    pub(super) fn facts(&self, of: &[SocketAddr], sections: i32) -> Vec<Result<Facts, Missing>> {
-        let request =
-            DescribeFactsRequest { sections, timeout_ms: TIMEOUT_MS, ..Default::default() };
-        let requests: Vec<_> = of.iter().map(|to| (*to, request.clone())).collect();
-        let read = |response: Response| match &response.1 {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Err(Missing::Down),
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(Missing::Silent),
-            _ => {
-                let facts = response.read::<Facts>();
-                let facts = facts.and_then(|it| succeeded(it.error_code).map(|()| it));
-                facts.map_err(Missing::Rejected)
-            }
-        };
-        self.send_all(0, &requests).into_iter().map(read).collect()
-    }
-
     /// Collects what the commands collect, beginning at any broker of the real cluster.
     pub(super) fn survey(&mut self) -> Option<Survey> {
         let via = self.draw(&self.trusted_brokers())?;
-        let metadata = |at| self.facts(&[at], section::CLUSTER | section::QUORUM).remove(0).ok();
-        let first = metadata(self.address(via))?;
-        let address = self.address(via).to_string();
-        let mut survey = Survey { first: (first.node_id, address), ..Survey::default() };
-        survey.adopt(first);
-        self.survey_nodes(&mut survey);
-        if let Some(newer) = survey.better_source().and_then(|it| metadata(it.parse().ok()?)) {
-            survey.adopt(newer);
-            self.survey_nodes(&mut survey);
-        }
-        let leaders = survey.nodes.values().flatten().filter(|it| it.quorum.leader == it.node_id);
-        if let Some(view) = leaders.map(|it| &it.quorum).max_by_key(|it| it.epoch).cloned() {
-            survey.set_quorum(view);
-            survey.has_controller = true;
-            self.survey_nodes(&mut survey);
-        }
-        survey.apply_default_min_isr();
-        Some(survey)
-    }
-
-    /// Requests the facts of the nodes that have had no request yet.
-    fn survey_nodes(&self, survey: &mut Survey) {
-        survey.nodes.retain(|id, _| survey.cluster.nodes.iter().any(|it| it.id == *id));
-        let new = survey.cluster.nodes.iter().filter(|it| !survey.nodes.contains_key(&it.id));
-        let (ids, addresses): (Vec<i32>, Vec<SocketAddr>) = new
-            .filter_map(|it| Some((it.id, survey.address(it.id)?.parse::<SocketAddr>().ok()?)))
-            .unzip();
-        let all = self.facts(&addresses, section::STATE & !section::CLUSTER);
-        for (id, facts) in ids.into_iter().zip(all) {
-            let facts = facts.and_then(|it| survey.check_identity(id, &it).map(|()| it));
-            survey.nodes.insert(id, facts);
-        }
+        self.terminal().survey(self.address(via))
     }
 }
-
-pub(super) fn succeeded(code: i16) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(ErrorCode(code).to_string()) }
-}
-
-/// The timeout in requests, and the longer one of the client.
-pub(super) const TIMEOUT_MS: i32 = 600;
-const TIMEOUT: Duration = Duration::from_millis(800);

@@ -4,16 +4,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use cold::{BTreeMap, BTreeSet};
-use engine::batch::{Batches, Records};
 use engine::ids::{BrokerId, Offset};
-use engine::rt::sim::{BucketStep, FileTree, Image as FileImage, NodeId, World};
+use engine::rt::sim::{BucketStep, FileTree, NodeId, World};
 use engine::rt::store::Action;
 use replication::fact::Fact;
 use replication::image::Image;
 
 use super::Run;
 use crate::history::Step;
-use crate::record::RecordId;
+use crate::record::{bytes_of, records_in};
 
 /// What the nodes that have kept their disks report. The others may belong to a cluster of their own.
 #[derive(Default)]
@@ -100,26 +99,6 @@ impl Run {
     pub(super) fn records_on_disks(&self) -> BTreeSet<usize> {
         (0..self.machines.len()).flat_map(|it| self.records_on(it)).collect()
     }
-}
-
-/// The offsets and indexes of the client's records in these batches, each of which has one.
-pub(super) fn records_in(bytes: &[u8]) -> Vec<(i64, usize)> {
-    let batches = Batches::new(bytes).map_while(Result::ok);
-    let records = batches.filter_map(|batch| {
-        let record = Records::new(batch.payload(), batch.records_count).ok()?.next()?.ok()?;
-        Some((batch.base_offset.0, RecordId::read(record.value?)?.batch()))
-    });
-    records.collect()
-}
-
-/// A file's bytes, without the blocks of zeros that a segment has at its end.
-pub(super) fn bytes_of(file: &FileImage) -> Vec<u8> {
-    let used = file.blocks().take_while(|(_, block)| block.iter().any(|byte| *byte != 0));
-    // One more block, because the last batch may end with zeros.
-    let end = used.last().map_or(0, |(at, block)| at + 2 * block.len() as u64).min(file.size());
-    let mut bytes = vec![0; usize::try_from(end).expect("a small file")];
-    file.read(0, &mut bytes);
-    bytes
 }
 
 const SEGMENT: &str = ".log";

@@ -147,6 +147,16 @@ impl Handle {
         drop(self.control.try_send(Control::Stop));
     }
 
+    /// Whether the node passes `/caughtupz`. A simulation has no admin port.
+    pub fn is_caught_up(&self) -> impl Future<Output = bool> + use<> {
+        let report = self.admin.call(false);
+        async move {
+            let Some(report) = report else { return false };
+            let report = report.recv_async().await;
+            report.is_ok_and(|it| admin::health::missing_to_catch_up(&it).is_empty())
+        }
+    }
+
     /// Requests a move of a partition to another core, whatever the load: a simulation has too little. `draw`
     /// selects both. Ignored while an earlier request waits.
     pub fn move_partition(&self, draw: u64) {

@@ -1,5 +1,5 @@
 //! The simulated network: connections as two directed pipes over links that delay, split, cut and
-//! reset. `socket` holds what programs see of it.
+//! reset. `socket` holds what programs see of it, and `routes` which node an address leads to.
 //!
 //! Each direction delivers pieces in order. A cut link holds them until it heals, as retransmission
 //! would. A machine without power drops them, and responds with a reset once it is back; until then
@@ -18,9 +18,11 @@ use std::{
 use super::{Crash, NodeId, NodeState, Shared};
 use crate::rt::{Instant, rng::Rng};
 
+mod routes;
 mod socket;
 
-use super::ip_of as node_ip;
+pub use routes::Firewall;
+use routes::Routes;
 pub(in crate::rt) use socket::{Handoff, Listener, Stream};
 
 /// How a link between two nodes behaves.
@@ -61,6 +63,7 @@ pub(super) struct Net {
     cuts: BTreeSet<(NodeId, NodeId)>,
     /// Connections from the first node to the second are refused.
     refusals: BTreeSet<(NodeId, NodeId)>,
+    routes: Routes,
     default: LinkOptions,
     next_conn: u64,
     next_port: BTreeMap<NodeId, u16>,
@@ -128,6 +131,7 @@ impl Net {
             links: BTreeMap::new(),
             cuts: BTreeSet::new(),
             refusals: BTreeSet::new(),
+            routes: Routes::default(),
             default,
             next_conn: 0,
             next_port: BTreeMap::new(),
@@ -212,13 +216,15 @@ impl Shared {
         let mut net = self.net.borrow_mut();
         let Some(from_node) = net.end(to.peer()).map(|e| e.node) else { return };
         let Some(to_node) = net.end(to).map(|e| e.node) else { return };
-        let cut = net.cuts.contains(&(from_node, to_node));
+        let cut = net.cuts.contains(&(from_node, to_node)) || net.is_filtered(to.conn);
+        let Some(ip) = net.end(to).map(|e| e.addr.ip()) else { return };
+        let receiver = self.node_at(&net, to_node, ip);
         let Some(end) = net.end(to) else { return };
         if cut || !end.held.is_empty() {
             end.held.push_back(piece);
             return;
         }
-        if self.state(to_node) == Some(NodeState::Off) {
+        if receiver.is_none_or(|node| self.state(node) == Some(NodeState::Off)) {
             return;
         }
         let mut refused = false;
@@ -299,16 +305,17 @@ impl Shared {
         }
     }
 
-    /// Handles a machine that is back on: peers that sent to its old connections get a reset.
+    /// Handles a machine that is back on: peers that sent to old connections at its address get a reset.
     pub(super) fn node_back(self: &Rc<Self>, node: NodeId) {
         let waiting: Vec<EndId> = {
             let mut net = self.net.borrow_mut();
+            let address = net.routes.address(node);
             let conns = net.conns.iter_mut().flat_map(|(conn, c)| {
                 let ends = c.ends.iter_mut().enumerate();
                 ends.map(|(side, e)| (EndId { conn: *conn, side }, e))
             });
             conns
-                .filter(|(_, e)| e.node == node && e.closed && e.coming > 0)
+                .filter(|(_, e)| Some(e.addr.ip()) == address && e.closed && e.coming > 0)
                 .map(|(id, e)| {
                     e.coming = 0;
                     id
@@ -324,6 +331,7 @@ impl Shared {
             |x: NodeId, y: NodeId| pair.is_none_or(|(a, b)| (a, b) == (x, y) || (b, a) == (x, y));
         net.cuts.retain(|(from, to)| !healed(*from, *to));
         net.refusals.retain(|(from, to)| !healed(*from, *to));
+        net.routes.firewalls.retain(|(from, to, _), _| !healed(*from, *to));
         let mut released = Vec::new();
         for (conn, c) in &mut net.conns {
             let between = healed(c.ends[0].node, c.ends[1].node);
@@ -361,17 +369,6 @@ impl Shared {
             }
         }
     }
-
-    /// The node with this address as seen from `from`.
-    fn node_at(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
-        if ip.is_loopback() || ip.is_unspecified() {
-            return Some(from);
-        }
-        let nodes = self.nodes.borrow().len();
-        (0..u16::try_from(nodes).expect("node ids are 16 bits"))
-            .map(NodeId)
-            .find(|n| IpAddr::V4(node_ip(*n)) == ip)
-    }
 }
 
 impl Net {
@@ -397,7 +394,23 @@ impl Net {
         if listening.queue.len() >= listening.backlog {
             return Err(io::Error::from(io::ErrorKind::WouldBlock));
         }
-        let ip = if to_addr.ip().is_loopback() { to_addr.ip() } else { node_ip(from).into() };
+        let (conn, own) = self.add_connection(from, to, now)?;
+        let listening = self.listeners.get_mut(&(to_node, to_addr.port())).ok_or_else(refused)?;
+        listening.queue.push_back((EndId { conn, side: 1 }, own));
+        let acceptor = listening.acceptor.take();
+        wake_all([acceptor]);
+        Ok(EndId { conn, side: 0 })
+    }
+
+    /// Returns the new connection's number, and the client's address.
+    fn add_connection(
+        &mut self,
+        from: NodeId,
+        (to_node, to_addr): (NodeId, SocketAddr),
+        now: Instant,
+    ) -> io::Result<(u64, SocketAddr)> {
+        let ip = Some(to_addr.ip()).filter(IpAddr::is_loopback).or(self.routes.address(from));
+        let ip = ip.ok_or(io::ErrorKind::NetworkUnreachable)?;
         let own = SocketAddr::new(ip, self.ephemeral_port(from));
         let conn = self.next_conn;
         self.next_conn += 1;
@@ -405,11 +418,7 @@ impl Net {
             conn,
             Conn { ends: [End::new(from, own, now), End::new(to_node, to_addr, now)] },
         );
-        let listening = self.listeners.get_mut(&(to_node, to_addr.port())).ok_or_else(refused)?;
-        listening.queue.push_back((EndId { conn, side: 1 }, own));
-        let acceptor = listening.acceptor.take();
-        wake_all([acceptor]);
-        Ok(EndId { conn, side: 0 })
+        Ok((conn, own))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, future::poll_fn, io, net::SocketAddr, rc::Rc, task::Poll};
 
-use super::{EndId, Listening, Net, NodeState, Orphans, Piece, lock, node_ip, wake_all};
+use super::{EndId, Firewall, Listening, Net, NodeState, Orphans, Piece, lock, wake_all};
 use crate::rt::sim::{Core, Later};
 
 /// A simulated listening socket.
@@ -37,12 +37,10 @@ impl Core {
         backlog: u32,
     ) -> io::Result<Listener> {
         let node = self.node();
-        let own =
-            addr.ip().is_loopback() || addr.ip().is_unspecified() || addr.ip() == node_ip(node);
-        if !own {
+        let mut net = self.shared.net.borrow_mut();
+        if self.shared.node_at(&net, node, addr.ip()) != Some(node) {
             return Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
         }
-        let mut net = self.shared.net.borrow_mut();
         if addr.port() == 0 {
             addr.set_port(net.ephemeral_port(node));
         }
@@ -59,7 +57,7 @@ impl Core {
     }
 
     pub(in crate::rt) async fn connect(self: &Rc<Self>, addr: SocketAddr) -> io::Result<Stream> {
-        let Some(to) = self.shared.node_at(self.node(), addr.ip()) else {
+        let Some(to) = self.shared.towards(self.node(), addr.ip()) else {
             return Err(io::Error::from(io::ErrorKind::HostUnreachable));
         };
         let timeout = self.shared.net.borrow().link(self.node(), to).connect_timeout;
@@ -71,7 +69,7 @@ impl Core {
                 net.delay(self.node(), to, rng) + net.delay(to, self.node(), rng)
             });
             let (later, deliver) = Later::new();
-            self.call_after(delay, move |core| deliver(core.try_connect(to, addr)));
+            self.call_after(delay, move |core| deliver(core.try_connect(addr)));
             match later.await {
                 Ok(stream) => return Ok(stream),
                 Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(e),
@@ -87,22 +85,29 @@ impl Core {
     }
 
     /// Attempts to connect. Returns `WouldBlock` if there is no response.
-    fn try_connect(self: &Rc<Self>, to: super::NodeId, addr: SocketAddr) -> io::Result<Stream> {
+    fn try_connect(self: &Rc<Self>, addr: SocketAddr) -> io::Result<Stream> {
+        let id = self.reach(addr).or_else(|error| self.accept_at_proxy(addr, error))?;
+        let Some(local) = self.shared.net.borrow_mut().end(id).map(|e| e.addr) else {
+            return Err(io::Error::from(io::ErrorKind::ConnectionReset));
+        };
+        Ok(Stream { core: Rc::clone(self), id, local, peer: addr, moved: false })
+    }
+
+    /// Connects to the program that listens at `addr`.
+    fn reach(&self, addr: SocketAddr) -> io::Result<EndId> {
         let from = self.node();
         let mut net = self.shared.net.borrow_mut();
-        if net.refusals.contains(&(from, to)) {
+        let to = self.shared.node_at(&net, from, addr.ip()).ok_or(io::ErrorKind::WouldBlock)?;
+        let firewall = net.routes.firewalls.get(&(from, to, addr.port())).copied();
+        if net.refusals.contains(&(from, to)) || firewall == Some(Firewall::Rejects) {
             return Err(io::Error::from(io::ErrorKind::ConnectionRefused));
         }
         let cut = net.cuts.contains(&(from, to)) || net.cuts.contains(&(to, from));
         match self.shared.state(to) {
-            Some(NodeState::Running | NodeState::Killed) if !cut => {}
+            Some(NodeState::Running | NodeState::Killed) if !cut && firewall.is_none() => {}
             _ => return Err(io::Error::from(io::ErrorKind::WouldBlock)),
         }
-        let id = net.connect(from, (to, addr), self.now())?;
-        let Some(local) = net.end(id).map(|e| e.addr) else {
-            return Err(io::Error::from(io::ErrorKind::ConnectionReset));
-        };
-        Ok(Stream { core: Rc::clone(self), id, local, peer: addr, moved: false })
+        net.connect(from, (to, addr), self.now())
     }
 
     pub(in crate::rt) fn adopt(self: &Rc<Self>, mut handoff: Handoff) -> io::Result<Stream> {

@@ -1,7 +1,7 @@
 use std::io;
 
 use super::*;
-use crate::rt::sim::LinkOptions;
+use crate::rt::sim::{Firewall, LinkOptions};
 
 /// A world with an echo server on node 0, a client node, and a connection between them.
 struct Pair {
@@ -184,4 +184,74 @@ fn the_loopback_is_of_one_node() {
     let refused = on_node(&world, b, |rt| async move { rt.connect(outside).await });
     assert_eq!(refused.map(drop).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     drop(listener);
+}
+
+/// Connects and sends once, for at most three seconds. Returns which of the two steps fails, and how.
+fn failure(pair: &Pair) -> Option<(&'static str, io::ErrorKind)> {
+    let addr = pair.addr;
+    let connected = on_node(&pair.world, pair.client, |rt| async move {
+        match futures_util::future::select(Box::pin(rt.connect(addr)), rt.sleep(3 * SECOND)).await {
+            futures_util::future::Either::Left((result, _)) => result,
+            futures_util::future::Either::Right(_) => Err(io::ErrorKind::TimedOut.into()),
+        }
+    });
+    match connected {
+        Ok(stream) => Some(("send", kind(pair.round_trip(&stream, 3 * SECOND))?)),
+        Err(error) => Some(("connect", error.kind())),
+    }
+}
+
+#[test]
+fn an_address_leads_nowhere_until_another_node_gets_it() {
+    let mut pair = pair(1);
+    let (address, other) = ([10, 78, 0, 1].into(), pair.world.add_node(1));
+    pair.addr.set_ip(address);
+    for node in [pair.server, other] {
+        pair.world.crash(node, Crash::Kill);
+        pair.world.set_address(node, Some(address));
+        pair.world.restart(node);
+        pair.server = node;
+        pair.serve();
+        assert_eq!(failure(&pair), None);
+        let stream = pair.connect();
+        pair.world.crash(node, Crash::PowerLoss);
+        pair.world.set_address(node, None);
+        pair.world.restart(node);
+        assert_eq!(kind(pair.round_trip(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
+        assert_eq!(failure(&pair), Some(("connect", io::ErrorKind::TimedOut)));
+    }
+}
+
+#[test]
+fn a_closed_port_stops_only_its_caller() {
+    let kinds = [
+        (Firewall::Drops, io::ErrorKind::TimedOut, io::ErrorKind::TimedOut),
+        (Firewall::Rejects, io::ErrorKind::ConnectionReset, io::ErrorKind::ConnectionRefused),
+    ];
+    for (firewall, of_open, of_new) in kinds {
+        let mut pair = pair(2);
+        let (stream, caller) = (pair.connect(), pair.client);
+        pair.world.close_port(caller, pair.server, pair.addr.port(), firewall);
+        assert_eq!(kind(pair.round_trip(&stream, SECOND)), Some(of_open));
+        assert_eq!(failure(&pair), Some(("connect", of_new)));
+        pair.client = pair.world.add_node(1);
+        assert_eq!(failure(&pair), None);
+        pair.client = caller;
+        pair.world.heal_all();
+        assert_eq!(failure(&pair), None);
+    }
+}
+
+#[test]
+fn a_proxy_accepts_for_a_node_that_is_down() {
+    let pair = pair(3);
+    pair.world.add_proxy(pair.server);
+    assert_eq!(failure(&pair), None);
+    pair.world.crash(pair.server, Crash::Kill);
+    assert_eq!(failure(&pair).map(|it| it.0), Some("send"));
+    // Without its machine, only the caller's proxy is left.
+    pair.world.crash(pair.server, Crash::PowerLoss);
+    assert_eq!(failure(&pair), Some(("connect", io::ErrorKind::TimedOut)));
+    pair.world.add_proxy(pair.client);
+    assert_eq!(failure(&pair).map(|it| it.0), Some("send"));
 }

@@ -1,0 +1,107 @@
+//! A restore of all volumes from snapshots, which were taken at different moments.
+
+use std::time::Duration;
+
+use engine::rt::sim::{Crash, FileTree};
+
+use super::pods::End;
+use super::{OWN, Run};
+use crate::history::operator::Promise;
+
+/// The snapshot of one volume.
+pub(super) enum Snapshot {
+    None,
+    Due(Duration),
+    Taken(FileTree),
+}
+
+impl Run {
+    /// Spreads the snapshots over the episode that begins.
+    pub(super) fn plan_snapshots(&mut self) {
+        self.episode.has_snapshots = true;
+        let spread_ms = *self.rng.pick(&[1_000, 5_000, 15_000, 15_000]);
+        for pod in self.releases[OWN].pods.clone() {
+            let delay = if self.rng.one_in(3) { 0 } else { self.rng.below(spread_ms) };
+            self.pods[pod].snapshot = Snapshot::Due(self.now() + Duration::from_millis(delay));
+        }
+    }
+
+    pub(super) fn take_snapshot_if_due(&mut self, pod: usize) {
+        if matches!(self.pods[pod].snapshot, Snapshot::Due(at) if at <= self.now()) {
+            self.pods[pod].snapshot = Snapshot::Taken(self.snapshot_of(pod));
+        }
+    }
+
+    /// Takes the snapshots that are still due, and returns all, if the episode has any.
+    pub(super) fn take_snapshots(&mut self) -> Option<Vec<FileTree>> {
+        let pods = self.releases[OWN].pods.clone();
+        pods.map(|pod| match std::mem::replace(&mut self.pods[pod].snapshot, Snapshot::None) {
+            Snapshot::None => None,
+            Snapshot::Due(_) => Some(self.snapshot_of(pod)),
+            Snapshot::Taken(files) => Some(files),
+        })
+        .collect()
+    }
+
+    /// A snapshot of a block device has what a power loss would leave.
+    fn snapshot_of(&self, pod: usize) -> FileTree {
+        self.say(|| format!("a snapshot of {} is taken", self.name(pod)));
+        self.world.files(self.machine(pod), Crash::PowerLoss)
+    }
+
+    /// Restores the volumes, and starts the pods in any order. The records from `first_lost` on were written
+    /// after the first snapshot.
+    pub(super) fn restore(&mut self, snapshots: &[FileTree], first_lost: usize) -> Option<()> {
+        self.count("restores of all volumes");
+        self.announce("all volumes are restored from snapshots".to_owned());
+        self.excuse();
+        let pods = self.shuffled(OWN);
+        self.delete(&pods, End::Kill);
+        // The last responses reach the clients.
+        self.wait(Duration::from_millis(100));
+        self.has_held().then_some(())?;
+        self.forget_history(first_lost);
+        for pod in pods {
+            self.replace_volume(pod, &snapshots[pod]);
+            self.create(pod);
+            self.names.correct();
+            let pause = *self.rng.pick(&[0, 0, 1_000, 6_000, 6_000]);
+            self.wait(Duration::from_millis(pause));
+        }
+        if self.illness_after(OWN, REJECTION).is_some() {
+            for pod in self.outsiders() {
+                self.move_metadata_away(pod);
+            }
+        }
+        self.await_health(OWN, "does not recover")?;
+        self.shared.has_two_histories.set(false);
+        self.recover("does not recover")
+    }
+
+    /// The restore has ended a history: epochs and offsets will be used again.
+    fn forget_history(&self, first_lost: usize) {
+        self.shared.has_two_histories.set(true);
+        self.shared.restores.set(self.shared.restores.get() + 1);
+        let mut history = self.shared.history.borrow_mut();
+        history.operator.release(Promise::Nothing, &|index, _| index >= first_lost);
+        history.steps.clear();
+        history.leaders = cold::BTreeMap::new();
+    }
+
+    /// The least that a node with another history needs to join. It keeps its partitions.
+    fn move_metadata_away(&mut self, pod: usize) {
+        self.count("nodes whose metadata was moved away");
+        self.announce(format!("the metadata of {} is moved away", self.name(pod)));
+        self.delete(&[pod], End::Shutdown);
+        let mut files = self.world.files(self.machine(pod), Crash::Kill);
+        files.dirs.retain(|it| !it.starts_with(METADATA));
+        files.files.retain(|path, _| !path.starts_with(METADATA));
+        self.replace_volume(pod, &files);
+        self.create(pod);
+        self.names.correct();
+    }
+}
+
+const METADATA: &str = "/data/__cluster_metadata-0";
+/// How long the operator waits for a node to join by itself.
+const REJECTION: Duration = Duration::from_secs(15);
