@@ -130,15 +130,14 @@ impl Run {
         for _ in 0..EPISODES {
             let first_record = self.shared.settled_records();
             self.begin_episode();
-            if self.rng.one_in(5) {
+            if self.rng.one_in(4) {
                 self.plan_snapshots();
             }
             self.disturb()?;
             let lasts = *self.rng.pick(&[0, 0, 1, 3, 6, 6, LONG.as_secs()]);
             self.let_faults_last(Duration::from_secs(lasts))?;
-            let snapshots = self.take_snapshots();
             self.recover("does not recover")?;
-            if let Some(snapshots) = snapshots {
+            if let Some(snapshots) = self.take_snapshots() {
                 return self.restore(&snapshots, first_record);
             }
         }

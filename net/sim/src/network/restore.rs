@@ -19,9 +19,10 @@ impl Run {
     /// Spreads the snapshots over the episode that begins.
     pub(super) fn plan_snapshots(&mut self) {
         self.episode.has_snapshots = true;
-        let spread_ms = *self.rng.pick(&[1_000, 5_000, 15_000, 15_000]);
         for pod in self.releases[OWN].pods.clone() {
-            let delay = if self.rng.one_in(3) { 0 } else { self.rng.below(spread_ms) };
+            // The longest delay means the end of the episode.
+            let delays = [0, 0, 0, self.rng.below(2_000), self.rng.below(15_000), 600_000, 600_000];
+            let delay = *self.rng.pick(&delays);
             self.pods[pod].snapshot = Snapshot::Due(self.now() + Duration::from_millis(delay));
         }
     }
@@ -65,7 +66,7 @@ impl Run {
             self.replace_volume(pod, &snapshots[pod]);
             self.create(pod);
             self.names.correct();
-            let pause = *self.rng.pick(&[0, 0, 1_000, 6_000, 6_000]);
+            let pause = *self.rng.pick(&[0, 1_000, 8_000, 8_000]);
             self.wait(Duration::from_millis(pause));
         }
         if self.illness_after(OWN, REJECTION).is_some() {
