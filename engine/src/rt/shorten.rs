@@ -14,8 +14,8 @@ use futures_util::future::LocalBoxFuture;
 use super::{OpenMode, Rt, RtForm};
 
 impl Rt {
-    /// Durably cuts `step` bytes off the end of a file that is about to be removed. Returns false, and changes
-    /// nothing, if the file is no longer than that, or if its bytes may still be in use: through a hard link, or by
+    /// Durably cuts up to `step` bytes off the end of a file that is about to be removed. Returns false, and changes
+    /// nothing, if the file has at most `small` bytes, or if its bytes may still be in use: through a hard link, or by
     /// a program that has it open.
     ///
     /// # Errors
@@ -24,35 +24,36 @@ impl Rt {
         &'a self,
         path: &'a Path,
         step: u64,
+        small: u64,
     ) -> LocalBoxFuture<'a, io::Result<bool>> {
         Box::pin(async move {
             if let RtForm::Real(core) = &self.0 {
                 return self
-                    .repeated(path, || core.in_pool(path, move |it| shorten(it, step)))
+                    .repeated(path, || core.in_pool(path, move |it| shorten(it, step, small)))
                     .await;
             }
             let file = self.open(path, OpenMode::ReadWrite).await?;
             let len = file.len().await?;
-            if len <= step || file.has_other_handles() {
+            if len <= small || file.has_other_handles() {
                 return Ok(false);
             }
-            file.truncate(len - step).await?;
+            file.truncate(len.saturating_sub(step)).await?;
             file.sync().await.map(|()| true)
         })
     }
 }
 
-fn shorten(path: &Path, step: u64) -> io::Result<bool> {
+fn shorten(path: &Path, step: u64, small: u64) -> io::Result<bool> {
     // Removing a partition's directory that is a symbolic link leaves the files behind it.
     if !fs::symlink_metadata(path.parent().unwrap_or(path))?.is_dir() {
         return Ok(false);
     }
     let file = fs::File::options().write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
     let metadata = file.metadata()?;
-    if !metadata.is_file() || metadata.len() <= step || metadata.nlink() != 1 || !lease(&file) {
+    if !metadata.is_file() || metadata.len() <= small || metadata.nlink() != 1 || !lease(&file) {
         return Ok(false);
     }
-    file.set_len(metadata.len() - step)?;
+    file.set_len(metadata.len().saturating_sub(step))?;
     file.sync_all().map(|()| true)
 }
 
@@ -79,21 +80,21 @@ mod tests {
         let [path, other] = ["segment", "backup"].map(|name| dir.path().join(name));
         fs::write(&path, [7; 2_500]).unwrap();
         fs::hard_link(&path, &other).unwrap();
-        assert!(!shorten(&path, 1_000).unwrap(), "a backup shares the bytes");
+        assert!(!shorten(&path, 1_000, 500).unwrap(), "a backup shares the bytes");
         fs::remove_file(&other).unwrap();
         std::os::unix::fs::symlink(&path, &other).unwrap();
-        assert!(shorten(&other, 1_000).is_err(), "removing a link leaves its target");
+        assert!(shorten(&other, 1_000, 500).is_err(), "removing a link leaves its target");
         std::os::unix::fs::symlink(dir.path(), dir.path().join("linked")).unwrap();
-        assert!(!shorten(&dir.path().join("linked/segment"), 1_000).unwrap());
+        assert!(!shorten(&dir.path().join("linked/segment"), 1_000, 500).unwrap());
         let reader = fs::File::open(&path).unwrap();
-        assert!(!shorten(&path, 1_000).unwrap(), "a program reads it");
+        assert!(!shorten(&path, 1_000, 500).unwrap(), "a program reads it");
         assert_eq!(reader.metadata().unwrap().len(), 2_500);
 
         let unused = dir.path().join("unused");
         fs::write(&unused, [7; 2_500]).unwrap();
         // A process that another test is starting may hold the descriptor for a moment.
-        let steps = (0..100_000).filter(|_| shorten(&unused, 1_000).unwrap()).take(2).count();
+        let steps = (0..100_000).filter(|_| shorten(&unused, 1_000, 500).unwrap()).take(2).count();
         assert_eq!((steps, fs::metadata(&unused).unwrap().len()), (2, 500));
-        assert!(!shorten(&unused, 1_000).unwrap());
+        assert!(!shorten(&unused, 1_000, 500).unwrap());
     }
 }

@@ -4,7 +4,8 @@
 //! finish. The files are removed after `file.delete.delay.ms`, or after a restart, which finds the
 //! renamed directories.
 //!
-//! While clients use the drive, a large file is first shortened in steps, which take turns with their syncs.
+//! While clients use the drive, the removal goes in steps, which take turns with their syncs. A step cuts a piece off a
+//! large file, or removes one segment or one directory of small files.
 
 use std::collections::VecDeque;
 use std::io;
@@ -133,9 +134,10 @@ impl LogDir {
                     }
                 };
                 let Some((due_at, paths)) = due else { return };
-                for path in paths {
-                    self.shorten_all(&path, due_at).await;
-                    if let Err(error) = remove(&self.rt, &path).await {
+                // The directory whose renames are known to be durable.
+                let mut synced = None;
+                for path in &paths {
+                    if let Err(error) = self.remove_in_steps(path, due_at, &mut synced).await {
                         tracing::warn!(path = %path.display(), %error, "failed to remove the files of a deleted partition or segment");
                     }
                 }
@@ -144,23 +146,41 @@ impl LogDir {
         })
     }
 
-    /// Shortens the segment at `path`, or those in that directory. The removal reports any errors.
-    async fn shorten_all(&self, path: &Path, due_at: Instant) {
-        if !self.may_shorten(due_at) {
-            return;
+    /// Removes a directory, or one file of a segment.
+    async fn remove_in_steps<'a>(
+        &self,
+        path: &'a Path,
+        due_at: Instant,
+        synced: &mut Option<&'a Path>,
+    ) -> io::Result<()> {
+        let (name, parent) = (path.to_string_lossy(), path.parent().unwrap_or(path));
+        let is_segment = name.ends_with(".log.deleted");
+        let is_side_file = !is_segment && name.ends_with(".deleted");
+        if is_side_file || !self.goes_in_steps(due_at) {
+            return remove(&self.rt, path).await;
         }
-        if path.to_string_lossy().ends_with(".log.deleted") {
-            // A power loss must not bring a shortened file back under its old name.
-            if self.rt.sync_dir(path.parent().unwrap_or(path)).await.is_ok() {
-                self.shorten(path, due_at).await;
-            }
-            return;
+        if !is_segment {
+            self.shorten_segments(path, due_at).await;
+        } else if *synced == Some(parent) || self.rt.sync_dir(parent).await.is_ok() {
+            // Without that sync, a power loss could bring a shortened file back under its old name.
+            *synced = Some(parent);
+            self.shorten(path, due_at).await;
         }
-        let files = self.rt.list_dir(path).await.unwrap_or_default();
-        for file in files.iter().filter(|file| file.len > STEP_BYTES) {
-            let file = path.join(&file.name);
+        let began = self.rt.now();
+        remove(&self.rt, path).await?;
+        // The file system would otherwise collect many removals, and free all their blocks with its next commit.
+        drop(self.rt.sync_dir(parent).await);
+        self.let_clients_in(began).await;
+        Ok(())
+    }
+
+    /// Shortens the large files in the directory of a deleted partition. Its removal reports any errors.
+    async fn shorten_segments(&self, dir: &Path, due_at: Instant) {
+        let files = self.rt.list_dir(dir).await.unwrap_or_default();
+        for file in files.iter().filter(|file| file.len > SMALL_BYTES) {
+            let file = dir.join(&file.name);
             if self.shorten(&file, due_at).await {
-                // Removing all shortened files at once would stall the drive too.
+                // Removing the rests of all shortened files at once would stall the drive too.
                 drop(self.rt.remove_file(&file).await);
             }
         }
@@ -168,24 +188,29 @@ impl LogDir {
 
     /// Returns whether it has cut anything.
     async fn shorten(&self, path: &Path, due_at: Instant) -> bool {
-        let (drive, mut has_cut) = (&self.contents.drive, false);
-        while self.may_shorten(due_at) {
+        let mut has_cut = false;
+        while self.goes_in_steps(due_at) {
             let began = self.rt.now();
-            if !self.rt.shorten_unused(path, STEP_BYTES).await.unwrap_or(false) {
+            if !self.rt.shorten_unused(path, STEP_BYTES, SMALL_BYTES).await.unwrap_or(false) {
                 break;
             }
             has_cut = true;
-            // The clients get the drive for as long as the step has taken.
-            let (now, took) = (self.rt.now(), self.rt.now().since(began));
-            let turn_at = drive.book_turn(Work::Deletion, now, took) + took.min(PAUSE_MAX);
-            self.rt.sleep_until(turn_at.min(drive.clients_until())).await;
+            self.let_clients_in(began).await;
         }
         has_cut
     }
 
+    /// Leaves the drive to the clients for as long as the step has taken that `began` then.
+    async fn let_clients_in(&self, began: Instant) {
+        let (drive, now) = (&self.contents.drive, self.rt.now());
+        let took = now.since(began);
+        let turn_at = drive.book_turn(Work::Deletion, now, took) + took.min(PAUSE_MAX);
+        self.rt.sleep_until(turn_at.min(drive.clients_until())).await;
+    }
+
     /// Whether files that became due at `due_at` are removed in steps. That helps only clients, and must not let
     /// the disk fill up.
-    fn may_shorten(&self, due_at: Instant) -> bool {
+    fn goes_in_steps(&self, due_at: Instant) -> bool {
         let now = self.rt.now();
         now < self.contents.drive.clients_until()
             && now < due_at + BACKLOG_MAX
@@ -233,6 +258,8 @@ async fn remove(rt: &Rt, path: &Path) -> io::Result<()> {
 
 /// The bytes that one step frees.
 const STEP_BYTES: u64 = 16 << 20;
+/// A file of this size is removed without being shortened.
+const SMALL_BYTES: u64 = 1 << 20;
 /// A step that took longer was delayed by something else.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Files that have been due for this long are removed at once. It is the default of `log.retention.check.interval.ms`,

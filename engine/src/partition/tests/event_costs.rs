@@ -198,7 +198,7 @@ fn a_committed_read_stops_at_the_first_segment_without_open_transactions() {
 
 #[test]
 fn a_large_file_is_removed_in_steps_while_clients_use_the_drive() {
-    for (has_clients, is_open, steps) in [(true, false, 2), (false, false, 0), (true, true, 0)] {
+    for (has_clients, is_open, steps) in [(true, false, 3), (false, false, 0), (true, true, 0)] {
         let (world, node, calls) = watched(5);
         on(&world, node, async move |rt| {
             let (kit, path) = (Kit::start(&rt).await, Path::new(ROOT).join("0.log.deleted"));
@@ -213,6 +213,35 @@ fn a_large_file_is_removed_in_steps_while_clients_use_the_drive() {
             kit.dir.remove_due().await;
             let cuts = calls.take().into_iter().filter(|(kind, _)| *kind == CallKind::Truncate);
             assert_eq!((cuts.count(), rt.exists(&path).await.unwrap()), (steps, false));
+        });
+    }
+}
+
+#[test]
+fn many_small_partitions_are_removed_one_by_one_while_clients_use_the_drive() {
+    for (has_clients, steps) in [(true, 5), (false, 0)] {
+        let (world, node, calls) = watched(6);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            for partition in 0..5 {
+                let dir = kit.dir.deleted_path("t", partition);
+                rt.create_dir_all(&dir).await.unwrap();
+                for (name, len) in [("0.log", 2 << 20), ("0.index", 100)] {
+                    let file = rt.open(&dir.join(name), OpenMode::Create).await.unwrap();
+                    file.truncate(len).await.unwrap();
+                }
+                kit.dir.delete_later(vec![dir], Duration::ZERO);
+            }
+            if has_clients {
+                kit.dir.contents().drive.note_clients(rt.now());
+            }
+            calls.take();
+            kit.dir.remove_due().await;
+            let calls = calls.take();
+            let count = |wanted| calls.iter().filter(|(kind, _)| *kind == wanted).count();
+            assert_eq!([count(CallKind::Truncate), count(CallKind::SyncDir)], [steps; 2]);
+            let left = rt.list_dir(Path::new(ROOT)).await.unwrap();
+            assert!(left.iter().all(|it| !it.name.to_string_lossy().ends_with("-delete")));
         });
     }
 }
