@@ -95,6 +95,27 @@ fn a_deletion_and_a_creation_visit_no_other_topic() {
 }
 
 #[test]
+fn a_large_map_of_cores_is_saved_within_a_minute_and_at_a_shutdown_but_not_for_a_new_topic() {
+    let mut node = Whole::start(2, 1, &["log.dirs=/data"]);
+    let saved = |node: &Whole| {
+        let path = Path::new("/data/odradek-cores");
+        node.on_node(|rt| async move { rt.read_file(path, 1 << 20).await }).expect("a map").len()
+    };
+    create(&node, "first", 1);
+    node.world.run_for(Duration::from_secs(1));
+    let of_one = saved(&node);
+    create(&node, "many", ITEMS_A_TURN as i32);
+    node.world.run_for(Duration::from_secs(1));
+    assert_eq!(saved(&node), of_one);
+    node.world.run_for(Duration::from_secs(60));
+    let of_many = saved(&node);
+    assert!(of_many > of_one);
+    create(&node, "last", 1);
+    node.stop();
+    assert!(saved(&node) > of_many);
+}
+
+#[test]
 fn reports_and_samples_of_many_partitions_and_groups_take_short_steps() {
     let node =
         Whole::start(3, 1, &["offsets.topic.num.partitions=1", "odradek.metrics.lags.max=2000"]);

@@ -46,19 +46,24 @@ impl Serve<BrokerCore> for GatherPositions {
     }
 }
 
-/// Periodically writes Kafka's offset checkpoint files and measures the partitions' traffic, until the sender
+/// Periodically writes Kafka's offset checkpoint files and the map of partitions to cores, until the sender
 /// of `stopped` is dropped. Shutdown waits for this task before it writes the clean shutdown markers.
 pub async fn keep(core: Rc<BrokerCore>, stopped: flume::Receiver<()>) {
     let mut meter = Meter::new(&core);
     loop {
         let stopped = pin!(stopped.recv_async());
-        if let Either::Right(_) = select(core.rt.sleep(INTERVAL), stopped).await {
-            return;
+        let has_stopped =
+            matches!(select(core.rt.sleep(INTERVAL), stopped).await, Either::Right(_));
+        let mut loads = Vec::new();
+        if !has_stopped {
+            write(&core).await;
+            loads = meter.read(&core).await;
         }
-        write(&core).await;
-        let loads = meter.read(&core).await;
-        if let Some(broker) = core.broker.get().filter(|_| !loads.is_empty()) {
-            broker.note_loads(&loads).await;
+        if let Some(broker) = core.broker.get() {
+            broker.save_changed_homes(&loads).await;
+        }
+        if has_stopped {
+            return;
         }
     }
 }

@@ -279,6 +279,11 @@ impl Homes {
         self.map.note_move(key, core);
     }
 
+    /// How many partitions this node has.
+    pub(crate) fn partitions(&self) -> usize {
+        self.settled.len()
+    }
+
     /// The path and contents of the file that stores the map of partitions to cores.
     pub(crate) fn file(&self) -> (PathBuf, Vec<u8>) {
         (self.file.clone(), self.map.encode())

@@ -64,6 +64,8 @@ pub struct Broker {
     overtaken: Cell<Option<Image>>,
     /// Held while the map of partitions to cores is saved.
     saving: Mutex<()>,
+    /// Whether that map has changed since it was last saved.
+    has_unsaved_homes: Cell<bool>,
     /// Held while the cores delete partitions, and while a partition moves between cores.
     deleting: Mutex<()>,
     /// A random id, new for every registration.
@@ -143,6 +145,7 @@ impl Broker {
             homes: RefCell::new(homes),
             overtaken: Cell::new(None),
             saving: Mutex::default(),
+            has_unsaved_homes: Cell::new(false),
             deleting: Mutex::default(),
             incarnation: Cell::new(incarnation),
             epoch: Cell::new(-1),

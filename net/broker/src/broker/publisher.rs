@@ -28,7 +28,7 @@ use crate::calls::broker::{
     ApplyChange, Change, DeletePartitions, OpenPartitions, Published, Removal,
 };
 use crate::core::Floor;
-use crate::core::walks::aside;
+use crate::core::walks::{ITEMS_A_TURN, aside};
 use crate::quorum::MetadataReplica;
 
 /// Publishes each new commit, until the node stops.
@@ -130,7 +130,7 @@ impl Broker {
             pending.during(self.remove(&change, removal)).await;
         }
         if moved {
-            pending.during(self.save_homes()).await;
+            pending.during(self.note_changed_homes()).await;
         }
         self.overtaken.set(pending.is_overtaken.then(|| Image::clone(&change.published.image)));
         aside(&self.core.rt, change.delta.partitions_changed.len(), move || drop(change)).await;
@@ -226,9 +226,19 @@ impl Broker {
         }
     }
 
+    /// Saves a small map of partitions to cores at once. A large one waits for [`Broker::save_changed_homes`], so that
+    /// a new topic does not pay for all others.
+    async fn note_changed_homes(&self) {
+        self.has_unsaved_homes.set(true);
+        if self.homes.borrow().partitions() <= ITEMS_A_TURN {
+            self.save_homes().await;
+        }
+    }
+
     /// Saves the map of partitions to cores. Losing it affects only performance.
     pub(super) async fn save_homes(&self) {
         let _turn = self.saving.lock().await;
+        self.has_unsaved_homes.set(false);
         let (file, bytes) = self.homes.borrow().file();
         if let Err(error) = self.core.rt.replace_file(&file, &bytes).await {
             let file = file.display();
@@ -236,10 +246,16 @@ impl Broker {
         }
     }
 
-    /// Records the partitions' traffic in bytes per second, and saves the map.
-    pub(super) async fn note_loads(&self, loads: &[(PartitionKey, u64)]) {
-        self.homes.borrow_mut().note_loads(loads);
-        self.save_homes().await;
+    /// Records the partitions' traffic in bytes per second, and saves the map if it has changed.
+    pub(super) async fn save_changed_homes(&self, loads: &[(PartitionKey, u64)]) {
+        for some in loads.chunks(ITEMS_A_TURN) {
+            self.homes.borrow_mut().note_loads(some);
+            self.core.rt.visited(some.len());
+            self.core.rt.yield_now().await;
+        }
+        if self.has_unsaved_homes.get() || !loads.is_empty() {
+            self.save_homes().await;
+        }
     }
 
     /// Finds the defaults by which this broker would delete records that others keep. Returns whether they
