@@ -150,3 +150,26 @@ fn a_follower_of_resting_partitions_leaves_the_isr_only_when_it_stops() {
     let waited = write_each(12..13);
     assert!((3 * SECOND..7 * SECOND).contains(&waited), "{waited:?}");
 }
+
+#[test]
+fn a_fetch_of_many_partitions_takes_short_steps_and_misses_no_record() {
+    const MANY: i32 = 1_100;
+    let brokers = Brokers::start(&[1], MANY, &[]);
+    brokers.run(async |rt, _| rt.sleep(5 * SECOND).await);
+    let _ = brokers.world.take_visits();
+    brokers.run(async |rt, addrs| {
+        let mut producer = Client::connect(&rt, addrs[0]).await;
+        let mut consumer = Consumer::new(Client::connect(&rt, addrs[0]).await, MANY, true);
+        for partition in [0, MANY / 2, MANY - 1] {
+            let began = rt.now();
+            let writing = async {
+                rt.sleep(SECOND / 10).await;
+                write(&mut producer, partition, "during a long poll").await;
+            };
+            assert_eq!(with_records(&join(consumer.fetch(), writing).await.0), [partition]);
+            assert!(rt.now().since(began) < SECOND);
+        }
+    });
+    let visits = brokers.world.take_visits();
+    assert!(visits.total >= 9 * MANY as u64 && visits.longest <= 768, "{visits:?}");
+}

@@ -16,7 +16,7 @@
 //! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
 //! partition, and one timer. On a node with several cores, or with many idle partitions, a connection keeps those registrations
 //! between its long polls (`watch`), so that only cores with something new are called. A fetch session
-//! leaves its idle partitions out of the plan (`rest`).
+//! leaves its idle partitions out of the plan (`rest`). A plan of thousands of partitions goes in steps (`wide`).
 //!
 //! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
 //! returns early, with what it has, when a request that must not overtake it arrives, or when the
@@ -39,6 +39,7 @@ mod tier;
 mod usual;
 mod wait;
 pub mod watch;
+mod wide;
 
 use self::plan::Plan;
 pub use self::quorum::METADATA_TOPIC;
@@ -67,7 +68,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         if let Err(code) = request.use_session(cx, &mut plan).await {
             return response::error_response(cx, code);
         }
-        plan.add_partitions(cx, &request);
+        plan.add_partitions(cx, &request).await;
     }
     let mut found = Fetched::new();
     let memory = match cx.core.cores() > 1 || plan.is_wide_and_idle(cx) {

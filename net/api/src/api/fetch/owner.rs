@@ -73,6 +73,7 @@ fn locate_all(
     results: &mut Fetched,
 ) {
     core.metrics.partitions_fetched.add(call.parts.len() as u64);
+    core.rt.visited(call.parts.len());
     results.clear();
     results.resize_with(call.parts.len(), || Ok(Found::default()));
     for (part, result) in call.parts.iter().zip(results.iter_mut()) {

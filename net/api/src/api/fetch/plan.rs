@@ -20,6 +20,7 @@ use wire::primitives::Uuid;
 use super::owner::{granted_bytes, grants, has_enough, serve_call};
 use super::tier::is_only_failures;
 use super::usual::{self, requested_partitions, topic_ref};
+use super::wide::is_wide;
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::fetch::session;
@@ -247,11 +248,14 @@ impl Plan {
     }
 
     /// Adds the partitions of `request`, after [`Request::use_session`].
-    pub(super) fn add_partitions(&mut self, cx: &Cx, request: &Request) {
+    pub(super) async fn add_partitions(&mut self, cx: &Cx, request: &Request) {
         if request.requested.len() > 1 {
             self.slots.reserve_exact(request.requested.len());
         }
-        self.resolve(cx, &request.requested);
+        match is_wide(request.requested.len()) {
+            true => Box::pin(self.resolve_in_steps(cx, &request.requested)).await,
+            false => self.resolve(cx, &request.requested),
+        }
         // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
         // none learns of a new leader only from the error, and nodes that read a log rely on that.
         let has_epoch = |slot: &Slot| slot.requested.want.epoch != LeaderEpoch::NONE;
@@ -284,6 +288,9 @@ impl Plan {
         over: bool,
         may_read: Option<usize>,
     ) {
+        if is_wide(self.slots.len()) {
+            return Box::pin(self.locate_in_steps(cx, found)).await;
+        }
         let min_bytes = if over { 0 } else { self.min_bytes };
         let limits = may_read.map(|max_bytes| FetchLimits { min_bytes, max_bytes });
         let step = limits.map_or(FetchStep::Look, FetchStep::LookAndRead);
@@ -304,7 +311,8 @@ impl Plan {
         let step = if scatter.cores().count() == 1 { step } else { FetchStep::Look };
         // The request's memory does not cover the earlier results as well.
         *found = Fetched::new();
-        *found = self.call_owners(cx, scatter, |parts| self.call(parts, step.clone())).await;
+        *found = self.nothing_found();
+        self.call_owners(cx, scatter, |parts| self.call(parts, step.clone()), found).await;
     }
 
     /// Whether there are partitions and `core` owns them all, so that its results line up with `slots`.
@@ -364,10 +372,8 @@ impl Plan {
             }
         };
         let mut scatter: Scatter<(FetchPart, Grant)> = Scatter::new();
-        let mut granted: Parts<usize> = Parts::new();
         for ((slot, core, part), grant) in places.into_iter().zip(grants) {
             if grant.is_some() {
-                granted.push(slot);
                 scatter.add(core, slot, (*part, grant));
             }
         }
@@ -375,10 +381,7 @@ impl Plan {
             let (parts, grants): (Parts<_>, Parts<_>) = parts.into_iter().unzip();
             self.call(parts, FetchStep::Read(grants))
         };
-        let mut read = self.call_owners(cx, scatter, call).await;
-        for slot in granted {
-            std::mem::swap(&mut found[slot], &mut read[slot]);
-        }
+        self.call_owners(cx, scatter, call, found).await;
         Some(charge)
     }
 
@@ -430,19 +433,17 @@ impl Plan {
         self.slots.iter().map(nothing).collect()
     }
 
-    /// Sends each owner core its partitions and collects the results. A partition that was sent to
-    /// no core gets its earlier error, or an empty result.
-    async fn call_owners<P>(
+    /// Sends each owner core its partitions, and replaces their results in `found`.
+    pub(super) async fn call_owners<P>(
         &self,
         cx: &Cx,
         scatter: Scatter<P>,
         call: impl Fn(Parts<P>) -> FetchCall,
-    ) -> Fetched {
-        let mut found = self.nothing_found();
+        found: &mut Fetched,
+    ) {
         for (slot, outcome) in scatter.call(cx, call).await {
             found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
         }
-        found
     }
 }
 

@@ -15,11 +15,13 @@ use engine::ids::CoreId;
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::{Compared, Instant};
 use futures_util::StreamExt;
+use futures_util::future::poll_immediate;
 use futures_util::stream::FuturesUnordered;
 use wire::error_code::ErrorCode;
 
 use super::owner::compared;
 use super::plan::Plan;
+use super::wide::STEP_PARTITIONS;
 use crate::api::ApiCore;
 use crate::api::Cx;
 use crate::broker::leadership::{self, Access};
@@ -178,8 +180,18 @@ async fn await_records(core: &ApiCore, wait: &FetchWait) {
     {
         return await_any_record(core, wait).await;
     }
-    let mut waiting: FuturesUnordered<_> =
-        wait.parts.iter().map(|part| await_partition(core, wait, part, &left)).collect();
+    let mut waiting = FuturesUnordered::new();
+    for some in wait.parts.chunks(STEP_PARTITIONS) {
+        if !waiting.is_empty() {
+            // The poll registers with the previous step's partitions.
+            if poll_immediate(waiting.next()).await.is_some() {
+                return;
+            }
+            core.rt.yield_now().await;
+        }
+        core.rt.visited(some.len());
+        waiting.extend(some.iter().map(|part| await_partition(core, wait, part, &left)));
+    }
     waiting.next().await;
 }
 
