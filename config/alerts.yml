@@ -90,6 +90,14 @@ groups:
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within four hours"
           description: "Shorten retention, move partitions with `odradek balance`, or add a disk."
+      - alert: OdradekDiskSlow
+        # `odradek status` has the same two limits.
+        expr: odradek_node_sync_micros >= 100000 and odradek_node_sync_micros / 10 >= on (job) group_left () min by (job) (odradek_node_sync_micros > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs on {{ $labels.instance }} are at least ten times slower than on another node"
+          description: "Every write with a replica there waits for them. `odradek status` names the directory; see \"A slow disk\" in the manual."
       - alert: OdradekCertificateExpires
         expr: odradek_certificate_expiry_seconds - time() < 14 * 86400
         for: 5m

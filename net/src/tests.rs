@@ -50,6 +50,7 @@ mod responses;
 mod schema_validation;
 mod secured;
 mod sequences;
+mod service;
 mod share_partitions;
 mod spawn_counts;
 mod start;

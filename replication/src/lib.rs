@@ -15,6 +15,7 @@
 //!   watermark.
 //! - [`isr`]: the ISR of a partition, as its leader maintains it.
 //! - [`fetcher`]: what a follower fetches from one leader, and when.
+//! - [`reach`]: whether one broker reaches another at its advertised address.
 //! - [`controller`]: turns requests into records, based on the image with all proposed records
 //!   applied.
 //! - [`balance`]: plans the moves of leaders and replicas that even out a cluster.
@@ -37,5 +38,6 @@ pub mod incident;
 pub mod isr;
 pub mod names;
 pub mod quorum;
+pub mod reach;
 pub mod record;
 pub mod streak;

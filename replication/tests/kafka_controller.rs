@@ -190,6 +190,7 @@ fn beat(controller: &Controller, epoch: i64) -> Heartbeat {
         offline_directories: vec![],
         cordoned_directories: None,
         log_ends: None,
+        probed: None,
     }
 }
 

@@ -257,6 +257,7 @@ impl World {
                     offline_directories: vec![],
                     cordoned_directories: None,
                     log_ends: None,
+                    probed: None,
                 };
                 self.run(|desk, turn| desk.heartbeat(turn, &beat)).expect("its own epoch");
             }

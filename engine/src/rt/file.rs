@@ -13,7 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use super::errno::is_short;
 use super::hangs::{Operations, Watched};
 use super::slice::Slice;
-use super::{DMA_ALIGN, DmaBuf, Rt, RtForm, Wait, real, sim};
+use super::{DMA_ALIGN, DmaBuf, Instant, Rt, RtForm, Wait, real, sim};
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Space {
 /// before a [`File::sync`] that started after the write completed, unless the file is opened with
 /// [`OpenMode::WriteThrough`]; the file's name is durable only after [`super::Rt::sync_dir`].
 #[derive(Clone)]
-pub struct File(pub(super) FileForm, pub(super) Option<Rc<Operations>>);
+pub struct File(pub(super) FileForm, pub(super) Option<Rc<Operations>>, pub(super) OpenMode);
 
 #[derive(Clone)]
 pub(super) enum FileForm {
@@ -120,7 +120,7 @@ impl File {
     pub async fn write_at(&self, buf: Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         assert!(len <= buf.len(), "write {len} bytes of a buffer of {}", buf.len());
         assert_aligned(pos, len);
-        let buf = &buf;
+        let (buf, began) = (&buf, self.begin_write());
         self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.write_at(Rc::clone(buf), len, pos).await,
@@ -128,6 +128,7 @@ impl File {
             }
         })
         .await
+        .map(|()| self.end_sync(began))
     }
 
     /// Like [`File::write_at`], for `front` and then all of `last`. `front` is not copied, so it must be
@@ -140,6 +141,7 @@ impl File {
     ) -> io::Result<()> {
         assert_aligned(front.as_ptr() as u64, front.len());
         assert_aligned(pos, last.len());
+        let began = self.begin_write();
         self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => {
@@ -149,6 +151,7 @@ impl File {
             }
         })
         .await
+        .map(|()| self.end_sync(began))
     }
 
     /// Reads up to `len` bytes at `pos`; the buffer's length tells how many there were before the
@@ -181,7 +184,7 @@ impl File {
                 FileForm::Sim(file) => FileForm::Sim(Rc::new(file.write_through().await?)),
             })
         });
-        Ok(Self(self.watched(operation).await?, self.1.clone()))
+        Ok(Self(self.watched(operation).await?, self.1.clone(), OpenMode::WriteThrough))
     }
 
     /// Makes durable every write and length change that completed before this call (fdatasync).
@@ -196,7 +199,8 @@ impl File {
                 FileForm::Sim(file) => file.sync().await,
             }
         });
-        self.watched(operation).await
+        let began = self.begin_sync();
+        self.watched(operation).await.map(|()| self.end_sync(began))
     }
 
     /// Cuts the file to `len` bytes, or extends it with zeros. Durable after [`File::sync`].
@@ -313,6 +317,25 @@ impl File {
                         && wait.get_or_insert_with(|| self.wait()).pause(&error).await => {}
                 done => return done,
             }
+        }
+    }
+
+    /// The time, if the sync that begins now is one of the few that are timed.
+    #[inline]
+    fn begin_sync(&self) -> Option<Instant> {
+        self.1.as_ref()?.times_next_sync().then(|| self.rt().now())
+    }
+
+    /// Like [`Self::begin_sync`], for a write, which may include a sync.
+    #[inline]
+    fn begin_write(&self) -> Option<Instant> {
+        if self.2 == OpenMode::WriteThrough { self.begin_sync() } else { None }
+    }
+
+    #[inline]
+    fn end_sync(&self, began: Option<Instant>) {
+        if let (Some(began), Some(operations)) = (began, &self.1) {
+            operations.dir.note_sync(began, self.rt().now());
         }
     }
 

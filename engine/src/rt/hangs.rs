@@ -5,8 +5,8 @@
 //! task needs a timeout of its own. The kernel may still complete the abandoned operations at any time, as
 //! it may after a `kill -9`. Only a start can sort that out, so the directory stays hung until then.
 //!
-//! An operation reads no clock and sets no timer. It only lists itself while it waits, and a task of its
-//! core counts *ticks* for it. These are no hangs:
+//! Apart from a few [timed syncs](super::sync_times), an operation reads no clock and sets no timer. It only
+//! lists itself while it waits, and a task of its core counts *ticks* for it. These are no hangs:
 //!
 //! | case | why it does not count |
 //! |---|---|
@@ -21,8 +21,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -30,7 +30,8 @@ use futures_util::future::LocalBoxFuture;
 use slab::Slab;
 
 use super::shortage::Shortages;
-use super::{Rt, RtForm};
+use super::sync_times::SyncTimes;
+use super::{Instant, Rt, RtForm};
 
 /// The directories that a node watches for hangs. All its cores share one.
 #[derive(Clone)]
@@ -58,6 +59,7 @@ pub(super) struct Dir {
     progress: AtomicU64,
     /// The operations that have [waited](super::Wait) long for a shortage to end.
     pub(super) stalled: AtomicUsize,
+    syncs: Mutex<SyncTimes>,
 }
 
 /// One core's part of the watch. It is empty until [`Rt::watch_dirs`].
@@ -78,6 +80,8 @@ pub(super) struct Operations {
     oldest_ended: Cell<u64>,
     /// The directory's progress at the last tick.
     progress: Cell<u64>,
+    /// The syncs that have begun since the last tick.
+    syncs_begun: Cell<u8>,
 }
 
 struct Waiting {
@@ -112,6 +116,7 @@ impl DirWatch {
                 is_hung: false.into(),
                 progress: 0.into(),
                 stalled: 0.into(),
+                syncs: Mutex::default(),
             })
         });
         let dirs: Vec<_> = dirs.collect();
@@ -136,6 +141,15 @@ impl Rt {
             Some(shared) => shared.hangs.1.recv_async().await.expect("it has a sender too"),
             None => std::future::pending().await,
         }
+    }
+
+    /// The watched directory whose syncs take longest, and their typical time. `None` if no directory has had
+    /// enough syncs lately.
+    #[must_use]
+    pub fn slowest_dir(&self) -> Option<(PathBuf, Duration)> {
+        let (dirs, now) = (self.watch().dirs.borrow(), self.now());
+        let known = dirs.iter().filter_map(|it| Some((&it.dir, it.dir.syncs().typical(now)?)));
+        known.max_by_key(|(_, time)| *time).map(|(dir, time)| (dir.path().to_owned(), time))
     }
 
     /// Runs an operation on `path` under the watch.
@@ -207,6 +221,16 @@ impl Dir {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Notes a sync that was timed.
+    #[cold]
+    pub(super) fn note_sync(&self, began: Instant, now: Instant) {
+        self.syncs().note(now, now - began);
+    }
+
+    fn syncs(&self) -> MutexGuard<'_, SyncTimes> {
+        self.syncs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     #[cold]
     fn error(&self) -> io::Error {
         io::Error::new(io::ErrorKind::TimedOut, &*self.hang.reason)
@@ -228,13 +252,22 @@ impl Watch {
 
 impl Operations {
     fn new(dir: &Arc<Dir>) -> Rc<Self> {
-        let (waiting, begun, progress) = Default::default();
+        let (waiting, begun, progress, syncs_begun) = Default::default();
         let oldest_ended = Cell::new(u64::MAX);
-        Rc::new(Self { dir: Arc::clone(dir), waiting, begun, oldest_ended, progress })
+        Rc::new(Self { dir: Arc::clone(dir), waiting, begun, oldest_ended, progress, syncs_begun })
+    }
+
+    /// Whether the next sync is to be timed. Only the first few after a tick are.
+    #[inline]
+    pub(super) fn times_next_sync(&self) -> bool {
+        let begun = self.syncs_begun.get();
+        self.syncs_begun.set(begun.saturating_add(1));
+        begun < TIMED_MAX
     }
 
     /// Counts a tick for each operation that waits, and returns the highest count.
     fn tick(&self) -> u32 {
+        self.syncs_begun.set(0);
         let progress = self.dir.progress.load(Ordering::Relaxed);
         let has_progressed = self.progress.replace(progress) != progress;
         let oldest_ended = self.oldest_ended.replace(u64::MAX);
@@ -318,3 +351,4 @@ impl<T> Drop for Watched<'_, T> {
 /// Healthy disks sometimes take nearly this long.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const TICK_MAX: Duration = Duration::from_secs(1);
+const TIMED_MAX: u8 = 4;

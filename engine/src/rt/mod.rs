@@ -42,6 +42,7 @@ pub(crate) mod slice;
 mod steps;
 pub mod store;
 mod stream;
+mod sync_times;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -414,7 +415,7 @@ impl Rt {
             RtForm::Real(core) => file::FileForm::Real(Rc::new(core.open(path, mode).await?)),
             RtForm::Sim(core) => file::FileForm::Sim(Rc::new(core.open(path, mode).await?)),
         };
-        Ok(File(form, self.watch().of(path)))
+        Ok(File(form, self.watch().of(path), mode))
     }
 
     /// Creates a directory and its missing parents.

@@ -141,6 +141,8 @@ fn node(report: &Report) -> NodeMetrics {
     metrics.id.set(i64::from(report.node.0));
     metrics.ready.set(i64::from(health::missing(report).is_empty()));
     metrics.caught_up.set(i64::from(health::missing_to_catch_up(report).is_empty()));
+    let sync_micros = report.sync_time.unwrap_or_default().as_micros();
+    metrics.sync_micros.set(i64::try_from(sync_micros).unwrap_or(i64::MAX));
     metrics
 }
 

@@ -282,6 +282,7 @@ engine::metrics! {
         id: Gauge "The value of node.id",
         ready: Gauge "1 if /readyz returns 200, else 0",
         caught_up: Gauge "1 if /caughtupz returns 200, else 0",
+        sync_micros: Gauge "Typical duration of a recent sync in the slowest directory of this node, in microseconds; 0 if there have been too few syncs",
     }
 }
 

@@ -73,6 +73,12 @@ pub fn missing_to_catch_up(report: &Report) -> Vec<String> {
     if report.image.brokers().get(report.node).is_some_and(|it| it.in_controlled_shutdown) {
         missing.push("it is handing over its partitions to stop".to_owned());
     }
+    if let Some(first) = report.unreached_by.first() {
+        missing.push(format!(
+            "brokers that have not reached its advertised address: {}, such as broker {first}",
+            report.unreached_by.len()
+        ));
+    }
     let topics = report.image.topics();
     // A replica that a reassignment adds is an extra copy, on which no partition depends yet.
     let behind = topics.partitions_of(report.node).filter(|(_, _, partition)| {

@@ -112,6 +112,10 @@ pub struct Report {
     /// The kernel interface that the cores use.
     pub backend: Option<engine::rt::real::Backend>,
     pub standing: Standing,
+    /// The live brokers that have yet to reach this one at its advertised address.
+    pub unreached_by: Vec<engine::ids::BrokerId>,
+    /// The typical duration of a recent sync in the slowest directory.
+    pub sync_time: Option<Duration>,
     /// Only in a report with counters, like `budgets` and `lags`.
     pub disks: Vec<Disk>,
     pub budgets: Vec<Budget>,

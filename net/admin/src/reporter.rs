@@ -198,6 +198,8 @@ mod tests {
             certificates: Vec::new(),
             backend: None,
             standing: Default::default(),
+            unreached_by: Vec::new(),
+            sync_time: None,
             disks: Vec::new(),
             budgets: Vec::new(),
             lags: Vec::new(),

@@ -106,6 +106,8 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         certificates: Vec::new(),
         backend: None,
         standing: Default::default(),
+        unreached_by: Vec::new(),
+        sync_time: None,
         disks: Vec::new(),
         budgets: Vec::new(),
         lags: Vec::new(),

@@ -683,6 +683,7 @@ fn preferred_elections_go_on_at_once_after_a_full_batch() {
                 offline_directories: Vec::new(),
                 cordoned_directories: None,
                 log_ends: None,
+                probed: None,
             });
         }
         let beat = async || {

@@ -74,6 +74,7 @@ pub(super) async fn join_other(core: Rc<ApiCore>, addr: SocketAddr) -> i64 {
                 offline_directories: Vec::new(),
                 cordoned_directories: Some(Vec::new()),
                 log_ends: None,
+                probed: None,
             };
             ControllerLink::of(&living.controller).heartbeat(beat).await.expect("it is registered");
             living.rt.sleep(Duration::from_secs(1)).await;

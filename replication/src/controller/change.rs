@@ -250,11 +250,16 @@ impl<'a> Change<'a> {
         };
         let present = self.partition.leader.filter(valid);
         let preferred = self.replicas.first().copied().filter(valid);
-        let first = self.replicas.iter().copied().find(valid);
+        // The first replica among those that the most others reach.
+        let missed_by = |to: &BrokerId| {
+            let reports = &self.setting.sessions.reach;
+            self.replicas.iter().filter(|from| reports.misses(**from, *to)).count()
+        };
+        let first = || self.replicas.iter().copied().filter(valid).min_by_key(missed_by);
         let clean = match self.election {
-            Election::Preferred => preferred.or(present).or(first),
+            Election::Preferred => preferred.or(present).or_else(first),
             Election::Online | Election::Unclean | Election::UncleanAfterReports => {
-                present.or(first)
+                present.or_else(first)
             }
         };
         if clean.is_some() {

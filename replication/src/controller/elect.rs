@@ -79,8 +79,11 @@ impl Controller {
     /// Moves up to `max` partitions back to their preferred leaders, for the periodic balancing
     /// (`auto.leader.rebalance.enable`). The outcome says whether more may remain.
     pub fn balance_leaders(&mut self, max: usize) -> Decision<bool> {
-        self.elect_where(max, Election::Preferred, |_, _, partition| {
-            partition.leader.is_some() && !partition.has_preferred_leader()
+        let reached = self.reached_brokers();
+        self.elect_where(max, Election::Preferred, |controller, _, partition| {
+            partition.leader.is_some()
+                && !partition.has_preferred_leader()
+                && controller.may_return(partition, &reached)
         })
     }
 
@@ -178,7 +181,9 @@ impl Controller {
         if unneeded {
             return Err(Rejection::plain(ErrorKind::ElectionNotNeeded));
         }
-        let record = self.elect(found.id, id, election);
+        // An operator's election need not wait for the probes, but must not be undone by a handover.
+        let is_futile = partition.leader.is_some() && self.is_preferred_unreachable(partition);
+        let record = self.elect(found.id, id, election).filter(|_| !is_futile);
         records.push(record.ok_or_else(|| Rejection::plain(none))?);
         Ok(())
     }

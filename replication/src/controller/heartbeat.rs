@@ -19,6 +19,7 @@ use super::recovery::LogEnd;
 use super::{Controller, Decision, Rejection, Turn};
 use crate::cores::PartitionKey;
 use crate::image::{Broker, Partition};
+use crate::reach::{Probed, Reachability};
 use crate::record::MetadataRecord;
 
 /// A BrokerHeartbeat request.
@@ -40,10 +41,12 @@ pub struct Heartbeat {
     /// The log ends of the broker's leaderless partitions; `None` from a broker that cannot report
     /// them.
     pub log_ends: Option<Vec<LogEnd>>,
+    /// Which other brokers it reaches; `None` from a broker that does not probe them.
+    pub probed: Option<Vec<Probed>>,
 }
 
 /// A BrokerHeartbeat response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
     /// The broker has applied its own registration record.
     pub is_caught_up: bool,
@@ -51,6 +54,8 @@ pub struct HeartbeatReply {
     pub is_fenced: bool,
     /// The broker may shut down now.
     pub should_shut_down: bool,
+    /// Whether the other brokers reach it; `None` from a controller that keeps no such reports.
+    pub reachability: Option<Reachability>,
 }
 
 /// A broker that leaves its ISRs, and why.
@@ -106,8 +111,10 @@ impl Controller {
             is_caught_up: self.is_caught_up(beat),
             is_fenced: fenced,
             should_shut_down: next == Standing::ShutDownNow,
+            reachability: Some(self.reachability(id)),
         };
         let decision = self.decide(records, Ok(reply)).divisible();
+        self.note_reach(id, beat.probed.as_deref());
         if next == Standing::ControlledShutdown {
             self.sessions.shutting_down(id, self.next.0 - 1);
         }

@@ -4,6 +4,7 @@ use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::PartitionChangeRecord;
 
 use super::change::Election;
+use super::handover::Shrink;
 use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::image::{LeaderRecovery, NO_LEADER_CHANGE, Partition, directory};
 use crate::record::MetadataRecord;
@@ -73,7 +74,7 @@ impl Controller {
         self.decide(records, ()).map(|()| {
             let outcomes = results.into_iter().map(|(topic, partition, result)| {
                 let result = result.and_then(|()| {
-                    // The change completed a reassignment that removed this leader.
+                    // This leader has handed over, or the change completed a reassignment that removed it.
                     if moved.contains(&(topic, partition)) {
                         return Err(Rejection::plain(ErrorKind::NewLeaderElected));
                     }
@@ -113,7 +114,13 @@ impl Controller {
         if requested.isr.iter().any(ineligible) {
             return reject(ErrorKind::IneligibleReplica);
         }
-        let isr = requested.isr.iter().map(|&(id, _)| id).collect();
+        let isr: Vec<_> = requested.isr.iter().map(|&(id, _)| id).collect();
+        match self.check_shrink(topic, requested.partition, partition, &isr) {
+            Shrink::Proceeds => {}
+            // After this error, every leader keeps its ISR and proposes again at its next check.
+            Shrink::Waits => return reject(ErrorKind::IneligibleReplica),
+            Shrink::HandsOver(record) => return Ok(Some(*record)),
+        }
         Ok(self.change(requested.topic, requested.partition, |change, unclean| {
             let change = if unclean { change.election(Election::Unclean) } else { change };
             change.isr(isr).recovery(requested.recovery)

@@ -1,4 +1,4 @@
-//! Preferred leaders return soon after they are back in sync.
+//! Preferred leaders return soon after they are back in sync, if the other brokers reach them.
 
 use std::time::Duration;
 
@@ -21,6 +21,9 @@ pub struct Returns {
     waiting: BTreeMap<PartitionKey, Wait>,
     /// The waits that have ended lately.
     ended: BTreeMap<PartitionKey, Wait>,
+    /// The last partition of a full batch. The next batch continues after it, because the preferred leaders
+    /// of a whole batch may stay unreachable.
+    last: Option<PartitionKey>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +44,12 @@ impl Returns {
             self.update(now, image, has_same_brokers);
             self.seen = image.clone();
         }
-        let due: Vec<_> = self.waiting.iter().filter(|(_, it)| it.until <= now).take(max).collect();
+        let last = self.last;
+        let later = self.waiting.iter().skip_while(|(key, _)| Some(**key) <= last);
+        let earlier = self.waiting.iter().take_while(|(key, _)| Some(**key) <= last);
+        let due: Vec<_> =
+            later.chain(earlier).filter(|(_, it)| it.until <= now).take(max).collect();
+        self.last = due.last().filter(|_| due.len() == max).map(|(key, _)| **key);
         self.ended.extend(due.iter().map(|(key, wait)| (**key, Wait { until: now, ..**wait })));
         due.into_iter().map(|(key, _)| *key).collect()
     }
@@ -85,11 +93,14 @@ fn returning(image: &Image, partition: &Partition) -> Option<BrokerId> {
 
 impl Controller {
     /// Elects the preferred leaders of these partitions, where they can take over. A broker that may
-    /// be dead is not elected: that would stop a partition that works.
+    /// be dead, or that others have not reached, is not elected: that would stop a partition that works.
     pub fn elect_preferred(&mut self, partitions: &[PartitionKey]) -> Decision<()> {
+        let reached = self.reached_brokers();
         let records = partitions.iter().filter_map(|key| {
             let partition = self.image.topics().partition(key.topic, key.partition)?;
-            returning(&self.image, partition).filter(|it| !self.sessions.is_doubted(*it))?;
+            returning(&self.image, partition).filter(|it| {
+                !self.sessions.is_doubted(*it) && self.may_return(partition, &reached)
+            })?;
             self.elect(key.topic, key.partition, Election::Preferred)
         });
         self.decide(records.collect(), ()).divisible()

@@ -6,12 +6,14 @@ use std::time::Duration;
 use cold::BTreeMap;
 use engine::ids::BrokerId;
 
+use super::reach::ReachReports;
 use crate::image::Brokers;
 
 /// Sessions of registered brokers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     by_id: BTreeMap<BrokerId, Session>,
+    pub(super) reach: ReachReports,
 }
 
 /// The controller's in-memory state for one broker.
@@ -45,7 +47,8 @@ impl Sessions {
             is_doubted: !broker.fenced,
             reports_logs: None,
         };
-        Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).collect() }
+        let by_id = brokers.iter().map(|broker| (broker.id, session(broker))).collect();
+        Self { by_id, reach: ReachReports::default() }
     }
 
     /// Notes a registration at `offset`. The session starts only with a heartbeat.
@@ -63,6 +66,7 @@ impl Sessions {
 
     pub(super) fn forget(&mut self, id: BrokerId) {
         self.by_id.remove(&id);
+        self.reach.forget(id);
     }
 
     pub(super) fn get(&self, id: BrokerId) -> Option<&Session> {
@@ -76,6 +80,7 @@ impl Sessions {
             session.metadata_offset = offset;
             if fenced {
                 session.shutdown_offset = None;
+                self.reach.withdraw(id);
             }
         }
     }

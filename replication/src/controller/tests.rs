@@ -3,6 +3,7 @@ mod balancing;
 mod dead_letters;
 mod joining;
 mod leave;
+mod reach;
 mod recovery;
 mod restore;
 mod schema_validation;
@@ -116,6 +117,7 @@ impl World {
             offline_directories: vec![],
             cordoned_directories: None,
             log_ends: None,
+            probed: None,
         }
     }
 

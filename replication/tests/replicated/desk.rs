@@ -100,6 +100,7 @@ impl Desk {
             offline_directories: vec![],
             cordoned_directories: None,
             log_ends: None,
+            probed: None,
         };
         self.run(now, |desk, turn| desk.heartbeat(turn, &beat)).is_ok()
     }

@@ -1,5 +1,5 @@
 //! Heartbeats, which report to the controller that this broker is alive, which metadata offset it
-//! has applied, and which of its log directories have failed.
+//! has applied, which of its log directories have failed, and which other brokers it reaches.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use engine::rt::Instant;
 use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
 use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
 use replication::streak::Streak;
 use wire::primitives::Uuid;
@@ -25,6 +26,7 @@ impl Broker {
         want_shutdown: bool,
     ) -> Result<HeartbeatReply, Failure> {
         let log_ends = Some(self.log_ends().await);
+        let reaches = &self.core.node.probes.reaches;
         let beat = Heartbeat {
             broker: self.core.node.id,
             epoch: self.epoch.get(),
@@ -34,8 +36,11 @@ impl Broker {
             offline_directories: self.failed_directories(),
             cordoned_directories: Some(self.homes.borrow().cordoned()),
             log_ends,
+            probed: Some(reaches.probed()),
         };
-        ControllerLink::of(&self.core.controller).heartbeat(beat).await
+        let reply = ControllerLink::of(&self.core.controller).heartbeat(beat).await?;
+        reaches.note_own(reply.reachability.as_ref());
+        Ok(reply)
     }
 
     /// Sends the next heartbeat without waiting for the interval, because an election may depend on
@@ -149,10 +154,16 @@ impl Broker {
 pub(super) async fn run(broker: Rc<Broker>) {
     let (mut failures, mut clock) = (Streak::default(), ClockCheck::default());
     let mut session_end = broker.core.rt.now() + broker.session();
+    let interval = millis(broker.core.node.config.broker_heartbeat_interval_ms);
+    // The first heartbeats come sooner while the health check waits for other brokers to reach this one.
+    let mut pauses = Backoff::new(FIRST_PAUSE.min(interval), interval);
     loop {
-        let interval = broker.core.node.config.broker_heartbeat_interval_ms;
+        if broker.core.node.probes.reaches.unreached_by().is_empty() {
+            pauses.saturate();
+        }
         // Retry quickly, because the session expires soon after a lost heartbeat.
-        let pause = if failures.is_failing() { AGAIN } else { millis(interval) };
+        let pause = if failures.is_failing() { AGAIN } else { pauses.pause() };
+        pauses.grow_slowly();
         select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.raised())).await;
         if broker.core.is_draining() || broker.is_leaving.get() {
             return;
@@ -177,6 +188,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
     }
 }
 
+/// Delay before the first heartbeat of a broker that others have yet to reach.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// Delay after a failed heartbeat.
 const AGAIN: Duration = Duration::from_millis(200);
 /// Heartbeats that a controlled shutdown may send even if its timeout has expired.

@@ -30,6 +30,7 @@ pub(crate) mod offset_files;
 mod publish;
 mod publisher;
 mod queues;
+mod reach;
 pub mod read;
 mod register;
 mod reopen;
@@ -108,6 +109,7 @@ impl Broker {
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();
+        core.rt.spawn("broker probes", reach::run(Rc::clone(&broker))).detach();
         Ok(broker)
     }
 

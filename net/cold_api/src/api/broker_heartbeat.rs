@@ -8,6 +8,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use replication::controller::heartbeat::Heartbeat;
 use replication::controller::recovery::{Integrity, LogEnd};
 use replication::cores::PartitionKey;
+use replication::reach::{Probed, Reach};
 use wire::error_code::ErrorCode;
 use wire::msg::broker_heartbeat::{self, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
@@ -26,17 +27,21 @@ pub(super) async fn handle(cx: &Cx, request: BrokerHeartbeatRequest<'_>) -> Repl
         offline_directories: request.offline_log_dirs.iter().collect(),
         cordoned_directories: request.cordoned_log_dirs.as_ref().map(|dirs| dirs.iter().collect()),
         log_ends: request.log_ends.as_ref().map(|logs| logs.iter().map(from_wire).collect()),
+        probed: request.probed.as_ref().map(|all| all.iter().map(probed).collect()),
     };
     let throttle_time_ms = cx.throttle_ms();
     match cx.decide(beat).await {
         Ok(reply) => {
             cx.conn.identity.borrow_mut().broker = Some(BrokerOf { id: broker, epoch });
+            let own = reply.reachability.filter(|_| request.probed.is_some());
             cx.reply(&BrokerHeartbeatResponse {
                 throttle_time_ms,
                 error_code: ErrorCode::NONE.into(),
                 is_caught_up: reply.is_caught_up,
                 is_fenced: reply.is_fenced,
                 should_shut_down: reply.should_shut_down,
+                is_unreachable: own.as_ref().is_some_and(|it| it.is_unreachable),
+                unreached_by: own.map(|it| it.unreached_by.iter().map(|id| id.0).collect()),
             })
         }
         Err(failure) => cx.reply(&BrokerHeartbeatResponse {
@@ -55,5 +60,13 @@ fn from_wire(log: broker_heartbeat::LogEnd) -> LogEnd {
         last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
         end: (log.end_offset >= 0).then_some(Offset(log.end_offset)),
         integrity: Integrity::from_code(log.integrity),
+    }
+}
+
+fn probed(it: broker_heartbeat::ProbedBroker) -> Probed {
+    Probed {
+        broker: BrokerId(it.broker_id),
+        epoch: it.broker_epoch,
+        reach: Reach::from_code(it.reach),
     }
 }

@@ -4,6 +4,8 @@
 //! grow with the number of Metadata requests. In a burst of requests, each waits for the next probe
 //! rather than skipping it, because a broker's death is what causes such a burst.
 
+mod reach;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,9 +13,15 @@ use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 
+use self::reach::Reaches;
+
 /// This node's probes of other brokers.
 #[derive(Debug, Default)]
-pub struct Probes(Mutex<BTreeMap<BrokerId, Probed>>);
+pub struct Probes {
+    for_metadata: Mutex<BTreeMap<BrokerId, Probed>>,
+    /// The results of the regular probes, which run without any request.
+    pub reaches: Reaches,
+}
 
 #[derive(Debug)]
 struct Probed {
@@ -74,7 +82,7 @@ impl Probes {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Probed>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.for_metadata.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

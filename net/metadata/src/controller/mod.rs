@@ -31,6 +31,7 @@ mod registration;
 mod remote;
 mod requests;
 mod seats;
+mod slow_disk;
 mod state;
 mod strays;
 pub mod term;
@@ -125,6 +126,7 @@ impl ActiveController {
     pub fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
+        rt.spawn("handovers", upkeep::hand_over(Rc::clone(self))).detach();
         rt.spawn("balancer", balance::run(Rc::clone(self))).detach();
         rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
@@ -138,6 +140,9 @@ impl ActiveController {
         self.amend(|controller| {
             let now = monotonic(&self.core);
             controller.keep_own_broker(now);
+            // The first failover may come before any heartbeat, and should elect brokers that are reached.
+            let node = &self.core.node;
+            controller.note_reach(node.id, Some(&node.probes.reaches.probed()));
             if let Some((node, last_contact)) = self.replica.last_heard() {
                 controller.shorten_session(now, node, last_contact);
             }

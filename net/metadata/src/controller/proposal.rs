@@ -188,14 +188,15 @@ impl ActiveController {
             }
         }
         // Commit everything that was appended, including the batches of a decision that failed halfway.
-        let committed = match self.replica.appended(self.epoch) {
-            Ok(all) => self.replica.commit(all).await,
-            Err(error) => Err(error),
+        let (committed, is_too_slow) = match self.replica.appended(self.epoch) {
+            Ok(all) => self.commit_timed(all).await,
+            Err(error) => (Err(error), false),
         };
         self.respond(waiting, &committed);
         match committed.err().map(|error| error.to_string()).or(failure) {
             Some(reason) if self.replica.is_alone() => self.restart(&reason).await,
             Some(reason) => self.resign_leadership(&reason).await,
+            None if is_too_slow => self.replica.resign().await,
             None => {}
         }
     }

@@ -32,6 +32,7 @@ use replication::controller::tokens::{ChangeToken, CreateToken};
 use replication::controller::update_features::UpdateFeatures;
 use replication::controller::{ErrorKind, Rejection};
 use replication::image::{Image, LeaderRecovery, Partition};
+use replication::reach::{Probed, Reachability};
 use wire::error_code::ErrorCode;
 use wire::msg::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use wire::msg::alter_partition::{self, AlterPartitionRequest, AlterPartitionResponse};
@@ -187,6 +188,7 @@ impl RemoteCall for Heartbeat {
             offline_log_dirs: (&call.offline_directories).into(),
             cordoned_log_dirs: call.cordoned_directories.as_ref().map(Into::into),
             log_ends: call.log_ends.as_ref().map(|logs| logs.iter().map(log_end).collect()),
+            probed: call.probed.as_ref().map(|all| all.iter().map(probed).collect()),
         };
         let read = |frame: &PeerResponse| {
             let response = frame.read::<BrokerHeartbeatResponse>()?;
@@ -194,10 +196,22 @@ impl RemoteCall for Heartbeat {
                 is_caught_up: response.is_caught_up,
                 is_fenced: response.is_fenced,
                 should_shut_down: response.should_shut_down,
+                reachability: response.unreached_by.map(|ids| Reachability {
+                    unreached_by: ids.into_iter().map(BrokerId).collect(),
+                    is_unreachable: response.is_unreachable,
+                }),
             };
             Ok((response.error_code, reply))
         };
         exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+fn probed(it: &Probed) -> broker_heartbeat::ProbedBroker {
+    broker_heartbeat::ProbedBroker {
+        broker_id: it.broker.0,
+        broker_epoch: it.epoch,
+        reach: it.reach as i8,
     }
 }
 

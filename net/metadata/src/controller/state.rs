@@ -1,7 +1,10 @@
 //! The controller's state on one core.
 
+use std::cell::RefCell;
 use std::ops::Deref;
 use std::rc::Rc;
+
+use replication::controller::slow_disk::SlowRounds;
 
 use super::ActiveController;
 use super::missing_topics::MissingTopics;
@@ -20,6 +23,8 @@ pub struct ControllerCore {
     pub producer_ids: ProducerIds,
     /// Only core 0 uses it.
     pub(super) missing_topics: MissingTopics,
+    /// Only core 0 uses it.
+    pub(super) slow_rounds: RefCell<SlowRounds>,
 }
 
 impl ControllerCore {
@@ -31,6 +36,7 @@ impl ControllerCore {
             active: Role::default(),
             producer_ids: ProducerIds::default(),
             missing_topics: MissingTopics::default(),
+            slow_rounds: RefCell::default(),
         })
     }
 }

@@ -4,8 +4,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::BrokerId;
 use replication::controller::preferred::Returns;
 use replication::controller::{Controller, Decision, Turn};
+use replication::image::Image;
 use wire::plant::Plant;
 
 use super::ActiveController;
@@ -41,6 +43,41 @@ pub(crate) async fn balance(active: Rc<ActiveController>) {
             // Partitions whose election fails become due again.
             let _ =
                 active.propose_only(move |controller, _| controller.elect_preferred(&due)).await;
+        }
+    }
+}
+
+/// Replaces the leaders that their followers cannot reach, while the controller is active.
+pub(crate) async fn hand_over(active: Rc<ActiveController>) {
+    let mut checked: Option<(u64, Vec<BrokerId>, Image)> = None;
+    loop {
+        active.core.rt.sleep(HANDOVER_INTERVAL).await;
+        if active.is_over() {
+            return;
+        }
+        let state = |it: &Controller| {
+            Some((it.unreachable_version()?, it.doubted_brokers(), it.image().clone()))
+        };
+        let before = std::mem::replace(&mut checked, active.read(state).ok().flatten());
+        let Some((version, doubted, image)) = &checked else { continue };
+        // The decision visits all partitions, so it runs only if what it depends on has changed.
+        if before.is_some_and(|(old_version, old_doubted, old)| {
+            (old_version, &old_doubted) == (*version, doubted)
+                && std::ptr::eq(old.topics(), image.topics())
+                && std::ptr::eq(old.configs(), image.configs())
+        }) {
+            continue;
+        }
+        let Ok(counts) = active.propose_wide(|controller, _| controller.hand_over()).await else {
+            checked = None;
+            continue;
+        };
+        for (broker, partitions) in counts {
+            logging::warn!(
+                partitions,
+                "broker {broker} hands over leaderships, because its followers cannot reach it; they \
+                 return when all brokers reach its advertised address"
+            );
         }
     }
 }
@@ -140,6 +177,8 @@ const HEARTBEAT: Duration = Duration::from_secs(2);
 const PAST_DEADLINE: Duration = Duration::from_millis(1);
 /// The time between two batches of preferred leaders that return.
 const RETURN_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two checks for unreachable leaders.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(1);
 /// Kafka's default of `unclean.leader.election.interval.ms`.
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
 /// Caps the interval at ten years: as good as never, and the clock does not overflow.

@@ -1,7 +1,7 @@
 //! Whether a cluster is well, and what the next failure would break.
 //!
 //! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
-//! `placement`, `tier`, `budgets` and `warnings` each judge their part, and `screen` and `json` show the result.
+//! `service`, `placement`, `tier`, `budgets` and `warnings` each judge their part, and `screen` and `json` show the result.
 
 pub mod budgets;
 pub mod groups;
@@ -10,6 +10,7 @@ pub mod nodes;
 pub mod partitions;
 mod placement;
 pub mod screen;
+mod service;
 #[cfg(test)]
 mod tests;
 pub mod tier;
@@ -102,6 +103,7 @@ impl Status {
         let (counts, of_partitions) = partitions::assess(survey, &nodes);
         let mut groups = groups::furthest_behind(survey, ages);
         let mut problems = nodes::problems(survey, &nodes, &quorum);
+        problems.extend(service::problems(survey));
         problems.extend(of_partitions);
         problems.extend(placement::problems(survey));
         problems.extend(tier::problems(survey));

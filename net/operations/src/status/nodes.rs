@@ -5,6 +5,7 @@ use wire::msg::describe_facts::{
     PartitionFacts, QuorumMember, RegisteredNode, TopicFacts, section,
 };
 
+use super::service::is_unreachable_for;
 use super::{Level, Problem};
 use crate::survey::{FRESH_MS, Missing, Survey, accepts_replicas};
 use crate::words::{count, some, span};
@@ -289,9 +290,10 @@ impl<'a> Affected<'a> {
 }
 
 /// For each node, the partitions that would go offline without it, those that would be under their
-/// minimum ISR, and those without a live ISR, of which it may have the only records.
-fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 3]> {
-    let mut losses = vec![<[Affected<'_>; 3]>::default(); nodes.len()];
+/// minimum ISR, those without a live ISR, of which it may have the only records, and those whose other
+/// in-sync replicas it cannot reach.
+fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 4]> {
+    let mut losses = vec![<[Affected<'_>; 4]>::default(); nodes.len()];
     for (topic, partition) in survey.partitions() {
         let live = live_isr(nodes, partition);
         if partition.leader < 0 || live.is_empty() {
@@ -306,17 +308,21 @@ fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 3]> {
         // A silent member counts as lost for the others. For itself it does not, as it may be serving.
         for id in &partition.isr {
             let left = live.iter().filter(|other| *other != id).count();
-            if let Ok(at) = nodes.binary_search_by_key(id, |it| it.id)
-                && left < min_isr(topic, partition).max(1)
-            {
+            let Ok(at) = nodes.binary_search_by_key(id, |it| it.id) else { continue };
+            if left < min_isr(topic, partition).max(1) {
                 losses[at][usize::from(left > 0)].add(topic);
+            } else if live
+                .iter()
+                .all(|other| other == id || is_unreachable_for(survey, *id, *other))
+            {
+                losses[at][3].add(topic);
             }
         }
     }
     losses
 }
 
-fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 3]) -> Vec<String> {
+fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 4]) -> Vec<String> {
     let mut breaks = Vec::new();
     let left = quorum.voting.iter().filter(|id| **id != node.id).count();
     if quorum.leader.is_none() {
@@ -336,6 +342,9 @@ fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 3
     if loss[2].partitions > 0 {
         breaks
             .push(format!("it may have the only records of {}, without a leader", loss[2].name()));
+    }
+    if loss[3].partitions > 0 {
+        breaks.push(format!("{} would have only unreachable in-sync replicas", loss[3].name()));
     }
     let is_broker = survey.registered(node.id).is_some_and(|it| it.is_broker);
     if is_broker && (survey.cluster.hidden_topics != 0 || survey.is_partial) {

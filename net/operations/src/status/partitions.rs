@@ -6,6 +6,7 @@ use engine::tier::record::METADATA_TOPIC;
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
 use super::nodes::{Affected, Node, Remedy, find, is_led, live_isr, min_isr, unless_joining};
+use super::service::{fix_for_unreachable, is_unreachable_for};
 use super::{Level, Problem, Status};
 use crate::survey::{Survey, accepts_replicas};
 use crate::words::{count, quoted, size};
@@ -71,6 +72,8 @@ struct Cause<'a> {
     internal: Option<&'a str>,
     /// The broker whose replica is missing, and the leader's reason for that.
     missing: Option<(i32, Option<i8>)>,
+    /// The leader, if the missing broker cannot reach it.
+    unreachable_leader: Option<i32>,
 }
 
 pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) {
@@ -78,8 +81,14 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
     let brokers = survey.cluster.nodes.iter().filter(|it| accepts_replicas(it)).count();
     for (topic, partition) in survey.partitions() {
         let internal = Some(&*topic.name).filter(|name| INTERNAL.iter().any(|it| it.0 == *name));
-        let mut note = |kind, missing| {
-            causes.entry(Cause { kind, internal, missing }).or_default().add(topic);
+        let mut note = |kind, missing: Option<(i32, Option<i8>)>| {
+            let unreachable_leader = Some(partition.leader).filter(|leader| {
+                missing.is_some_and(|(id, _)| is_unreachable_for(survey, id, *leader))
+            });
+            causes
+                .entry(Cause { kind, internal, missing, unreachable_leader })
+                .or_default()
+                .add(topic);
         };
         let is_unusable = |id: &i32| is_unusable(survey, topic, partition, *id);
         let mut live = live_isr(nodes, partition);
@@ -206,7 +215,7 @@ fn problem(
         Some(only) if affected.topics.len() == 1 => quoted(only),
         _ => "TOPIC".to_owned(),
     };
-    let (lacked, fix) = cause.missing.map(|it| lack(survey, nodes, it)).unwrap_or_default();
+    let (lacked, fix) = lack_of(survey, nodes, cause);
     match cause.kind {
         Kind::Offline(successor) => {
             let without = if lacked.is_empty() { "" } else { " without " };
@@ -256,6 +265,17 @@ fn problem(
             );
             Level::Warning.problem("no-spare-replica", text, fix)
         }
+    }
+}
+
+/// What the partitions lack, and the remedy. Both are empty if no broker is missing.
+fn lack_of(survey: &Survey, nodes: &[Node], cause: &Cause<'_>) -> (String, String) {
+    match (cause.missing, cause.unreachable_leader) {
+        (Some((id, _)), Some(leader)) => (
+            format!("broker {id}, which cannot reach the leader, broker {leader}"),
+            fix_for_unreachable(leader),
+        ),
+        (missing, _) => missing.map(|it| lack(survey, nodes, it)).unwrap_or_default(),
     }
 }
 

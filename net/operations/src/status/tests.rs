@@ -1,6 +1,7 @@
 //! The verdict on made-up clusters.
 
 mod budgets;
+mod service;
 
 use engine::error::LogError;
 use wire::msg::describe_facts::{

@@ -25,6 +25,16 @@ wire! {
         /// An Odradek extension, which Kafka ignores: the broker's log ends for partitions without
         /// a leader. Null if the broker never reports them.
         log_ends: Option<List<'a, LogEnd>> [0.., tag 1000, ignorable] = None,
+        /// An Odradek extension: which other brokers this one reaches. Null if it does not probe them.
+        probed: Option<List<'a, ProbedBroker>> [0.., tag 1001, ignorable] = None,
+    }
+
+    /// The result of probing one registration at its advertised address.
+    struct ProbedBroker {
+        broker_id: i32,
+        broker_epoch: i64,
+        /// 0 not reached yet or not by the last probe, 1 reached, 2 unreachable for some time.
+        reach: i8,
     }
 
     /// The end of one replica's log.
@@ -51,5 +61,10 @@ wire! {
         is_fenced: bool = true,
         /// Whether the broker may shut down now.
         should_shut_down: bool,
+        /// An Odradek extension: the live brokers that do not report that they reach this one. Null if the
+        /// controller keeps no such reports, or the request had none.
+        unreached_by: Option<Vec<i32>> [0.., tag 1000, ignorable] = None,
+        /// An Odradek extension: the broker is unreachable for all of several brokers that probe it.
+        is_unreachable: bool [0.., tag 1001, ignorable],
     }
 }

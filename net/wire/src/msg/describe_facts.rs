@@ -272,6 +272,19 @@ wire! {
         /// The added controller listener, if it admits PLAIN logins that the inter-broker listener rejects.
         listener_admitting_users: Option<String> [0.., tag 2] = None,
         budgets: Vec<BudgetFacts> [0.., tag 3],
+        /// The unfenced brokers that this broker has been unable to reach for some time.
+        unreachable: Vec<UnreachableBroker> [0.., tag 4],
+        /// The typical duration of a recent sync in `sync_dir`.
+        sync_us: i64 [0.., tag 5] = -1,
+        /// The node's directory whose syncs take longest.
+        sync_dir: String [0.., tag 6],
+    }
+
+    /// A broker whose advertised address does not work from this node.
+    struct UnreachableBroker {
+        broker_id: i32,
+        /// Why the last probe has failed.
+        error: String,
     }
 
     /// One of the node's memory budgets. It describes itself, so that a caller can show the budgets of

@@ -7,25 +7,25 @@ use crate::controller::recovery::{Integrity, LogEnd};
 use crate::cores::PartitionKey;
 
 impl World {
-    fn replicated(min_isr: &str) -> Self {
+    pub(super) fn replicated(min_isr: &str) -> Self {
         let mut world = Self::new(3);
         let configs = vec![("min.insync.replicas".to_owned(), Some(min_isr.to_owned()))];
         world.create(vec![NewTopic { configs, ..assigned("t", &[(0, &[1, 2, 3])]) }]);
         world
     }
 
-    fn fail_over(&mut self) {
+    pub(super) fn fail_over(&mut self) {
         let committed = Loader::new(self.controller.image().clone());
         let (options, next) = (self.controller.options.clone(), self.controller.next_offset());
         let activated = Controller::activate(self.now, options, &committed, next, &[]);
         self.controller = activated.expect("known features").0;
     }
 
-    fn send(&mut self, beat: &Heartbeat) {
+    pub(super) fn send(&mut self, beat: &Heartbeat) {
         self.turn(|c, turn| c.heartbeat(turn, beat)).outcome.expect("registered");
     }
 
-    fn shut_down(&mut self, id: i32) {
+    pub(super) fn shut_down(&mut self, id: i32) {
         self.send(&Heartbeat { want_fence: true, ..self.beat(id) });
     }
 
@@ -64,7 +64,7 @@ impl World {
         drop(self.controller.decide(vec![record.into()], ()));
     }
 
-    fn leader(&self) -> Option<i32> {
+    pub(super) fn leader(&self) -> Option<i32> {
         self.partition("t", 0).leader.map(|id| id.0)
     }
 

@@ -26,7 +26,7 @@ use futures_util::future::{Either, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
-    IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+    IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, UnreachableBroker, section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
@@ -351,6 +351,12 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
     });
     let replay_cache_failure = core.node.kerberos().find_map(|it| it.replay_cache_failure());
     let states = core.node.resources.budgets.states();
+    let unreachable =
+        core.node.probes.reaches.unreachable().into_iter().map(|(id, error)| UnreachableBroker {
+            broker_id: id.0,
+            error: replicas::short(&error),
+        });
+    let slowest = core.rt.slowest_dir();
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: core.node.cluster_id.clone(),
@@ -368,6 +374,9 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         listener_rejecting_users: config.listener_rejecting_users().map(str::to_owned),
         listener_admitting_users: config.listener_admitting_users().map(str::to_owned),
         budgets: states.iter().map(|state| budgets::describe(state, may_alter)).collect(),
+        unreachable: unreachable.collect(),
+        sync_us: slowest.as_ref().map_or(-1, |(_, time)| number(time.as_micros())),
+        sync_dir: slowest.map(|(path, _)| path.to_string_lossy().into_owned()).unwrap_or_default(),
     }
 }
 

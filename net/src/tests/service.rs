@@ -1,0 +1,193 @@
+//! A heartbeat is no proof of service: three nodes, of which one has a wrong name in DNS or a slow disk.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use admin::{Report, health};
+use config::Config;
+use engine::ids::{CoreId, PartitionId};
+use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use wire::error_code::ErrorCode;
+
+use super::replicas::create;
+use super::{fetch, produce};
+use crate::node::boot::{self, Handle};
+use crate::testing::Client;
+
+const SECOND: Duration = Duration::from_secs(1);
+const IDS: [i32; 3] = [1, 2, 3];
+
+/// Three brokers that are voters too. Only their broker listeners are advertised by name.
+struct Three {
+    world: World,
+    /// Nodes 1 to 3, after a machine on which nothing listens.
+    machines: Vec<NodeId>,
+    handles: [Option<Handle>; 4],
+}
+
+impl Three {
+    /// Topic `t` has one partition, whose preferred leader is broker 1.
+    fn start(seed: u64, min_isr: &'static str) -> Self {
+        let world = World::new(seed, SimOptions::default());
+        let machines = (0..4).map(|_| world.add_node(1)).collect();
+        let mut three = Self { world, machines, handles: Default::default() };
+        for id in IDS {
+            three.point(id, id);
+            three.boot(id);
+        }
+        three.until("all have caught up", 30, |it| IDS.iter().all(|id| it.missing(*id).is_empty()));
+        three.at(1, async move |client| {
+            create(client, &IDS, &[("min.insync.replicas", min_isr)]).await;
+        });
+        three.world.run_for(SECOND);
+        three
+    }
+
+    fn machine(&self, id: i32) -> NodeId {
+        self.machines[id as usize]
+    }
+
+    /// Lets the name of a broker resolve to the machine `to`.
+    fn point(&self, id: i32, to: i32) {
+        self.world.set_host(&format!("broker{id}"), &[self.world.ip(self.machine(to))]);
+    }
+
+    fn boot(&mut self, id: i32) {
+        let ip = |id| self.world.ip(self.machine(id));
+        let (own, voters) = (ip(id), IDS.map(|id| format!("{id}@{}:9093", ip(id))).join(","));
+        let config = Config::builder()
+            .set("log.dirs=/data")
+            .set("odradek.journal.bytes=0")
+            .set("cluster.id=AAAAAAAAAAAAAAAAAAAAAg")
+            .set("controller.listener.names=CONTROLLER")
+            .set("replica.lag.time.max.ms=6000")
+            .set(&format!("node.id={id}"))
+            .set(&format!("listeners=PLAINTEXT://{own}:9092,CONTROLLER://{own}:9093"))
+            .set(&format!("advertised.listeners=PLAINTEXT://broker{id}:9092"))
+            .set(&format!("controller.quorum.voters={voters}"));
+        let (starts, handle) = boot::core_starts(config.build().expect("valid"), 1, |_| ());
+        self.handles[id as usize] = Some(handle);
+        for start in starts {
+            self.world.start_core(self.machine(id), CoreId(0), move |rt| async move {
+                boot::run(rt, start).await.expect("the node runs");
+            });
+        }
+    }
+
+    fn restart(&mut self, id: i32) {
+        self.world.crash(self.machine(id), Crash::Kill);
+        self.world.restart(self.machine(id));
+        self.world.run_for(SECOND);
+        self.boot(id);
+    }
+
+    fn slow_down(&self, id: i32, (min, max): (Duration, Duration)) {
+        self.world.set_disk(self.machine(id), Path::new("/data"), |disk| {
+            (disk.latency_min, disk.latency_max, disk.hiccup_one_in) = (min, max, 0);
+        });
+    }
+
+    fn report(&self, id: i32) -> Report {
+        let handle = self.handles[id as usize].as_ref().expect("it runs");
+        let report = handle.admin.call(false).expect("it runs");
+        self.world.run_until(60 * SECOND, || !report.is_empty());
+        report.try_recv().expect("it responds")
+    }
+
+    /// Why `/caughtupz` fails.
+    fn missing(&self, id: i32) -> Vec<String> {
+        health::missing_to_catch_up(&self.report(id))
+    }
+
+    /// The leader of `t-0`, its epoch, and the size of its ISR.
+    fn partition(&self) -> (i32, i32, usize) {
+        let image = self.report(2).image;
+        let topic = image.topics().named("t").expect("it exists");
+        let it = topic.partition(PartitionId(0)).expect("it exists");
+        (it.leader.map_or(-1, |id| id.0), it.leader_epoch.0, it.isr.len())
+    }
+
+    /// The active controller and its epoch.
+    fn controller(&self) -> Option<(i32, i32)> {
+        IDS.into_iter().find_map(|id| Some((id, self.report(id).quorum?.epoch.0)))
+    }
+
+    fn until(&self, what: &str, seconds: u32, holds: impl Fn(&Self) -> bool) {
+        let holds = (0..4 * seconds).any(|_| {
+            self.world.run_for(SECOND / 4);
+            holds(self)
+        });
+        assert!(holds, "not within {seconds} s: {what}; {:?}", IDS.map(|id| self.missing(id)));
+    }
+
+    fn at<T: 'static>(&self, id: i32, task: impl AsyncFnOnce(&mut Client) -> T + 'static) -> T {
+        let rt = self.world.client_rt();
+        let addr = SocketAddr::new(self.world.ip(self.machine(id)), 9092);
+        let task = async move { task(&mut Client::connect(&rt, addr).await).await };
+        self.world.block_on(60 * SECOND, task).expect("the client ends in time")
+    }
+
+    fn write(&self, id: i32) -> (ErrorCode, i64) {
+        self.at(id, async |client| produce(client, "t", 0, &["x"]).await)
+    }
+}
+
+#[test]
+fn a_restarted_broker_neither_leads_nor_has_caught_up_until_its_name_resolves() {
+    let mut three = Three::start(1, "2");
+    three.point(1, 0);
+    three.restart(1);
+    three.until("it is in sync", 20, |it| matches!(it.partition(), (2 | 3, _, 3)));
+    let before = three.partition();
+    three.world.run_for(10 * SECOND);
+    assert_eq!(three.partition(), before);
+    assert_eq!(
+        three.missing(1),
+        ["brokers that have not reached its advertised address: 2, such as broker 2"]
+    );
+    assert_eq!([three.missing(2).len(), three.missing(3).len()], [0, 0]);
+    three.point(1, 1);
+    three.until("it leads again", 10, |it| it.partition().0 == 1 && it.missing(1).is_empty());
+}
+
+#[test]
+fn a_leader_that_its_followers_cannot_reach_hands_over_without_a_loss() {
+    for (seed, min_isr) in [(2, "1"), (3, "2")] {
+        let three = Three::start(seed, min_isr);
+        assert_eq!(three.write(1), (ErrorCode::NONE, 0));
+        three.point(1, 0);
+        three.world.run_for(SECOND);
+        for id in [2, 3] {
+            three.world.reset_connections(three.machine(1), three.machine(id));
+        }
+        assert_eq!(three.write(1).0, ErrorCode::NOT_LEADER_OR_FOLLOWER, "no other replica has it");
+        three.until("all know the successor", 1, |it| it.partition() == (2, 1, 3));
+        assert_eq!(three.write(2), (ErrorCode::NONE, 1));
+        let (code, end, _) = three.at(2, async |client| fetch(client, "t", 0, 0, 0).await);
+        assert_eq!((code, end), (ErrorCode::NONE, 2));
+        three.world.run_for(12 * SECOND);
+        assert_eq!(three.partition(), (2, 1, 3), "the leadership does not return yet");
+        assert_eq!(IDS.map(|id| three.missing(id).len()), [1, 0, 0]);
+        three.point(1, 1);
+        three.until("it leads again", 10, |it| it.partition().0 == 1 && it.missing(1).is_empty());
+    }
+}
+
+#[test]
+fn a_controller_with_a_slow_disk_resigns_unless_all_disks_are_slow() {
+    let three = Three::start(4, "2");
+    let (slow, _) = three.controller().expect("there is one");
+    three.slow_down(slow, (SECOND / 2, SECOND));
+    three.until("another takes over", 30, |it| it.controller().is_some_and(|now| now.0 != slow));
+    let is_slow = |id| three.report(id).sync_time.expect("it syncs") >= SECOND / 2;
+    assert_eq!(IDS.map(is_slow), IDS.map(|id| id == slow));
+
+    let three = Three::start(5, "2");
+    let before = (three.controller(), three.partition());
+    for id in IDS {
+        three.slow_down(id, (SECOND / 5, SECOND / 3));
+    }
+    three.world.run_for(40 * SECOND);
+    assert_eq!((three.controller(), three.partition()), before);
+}

@@ -1,0 +1,114 @@
+//! A leader that its followers cannot [reach](crate::reach) hands over to one of them.
+//!
+//! Otherwise it would remove them from the ISR, and then reject writes or keep the only copy. The successor
+//! is a member of the committed ISR, so it has every record that was acknowledged with `acks=all`. More
+//! replicas must reach it than reach the leader, so leadership never goes round in a circle.
+//!
+//! No single broker's word unseats a leader. A follower's report needs that of a second broker, or the
+//! leader's own request to shrink the ISR.
+
+use std::cmp::Reverse;
+
+use cold::BTreeMap;
+use engine::ids::{BrokerId, PartitionId};
+
+use super::{Controller, Decision};
+use crate::image::{Partition, Topic};
+use crate::reach::Reach;
+use crate::record::MetadataRecord;
+
+/// What becomes of a leader's request for a new ISR.
+pub(super) enum Shrink {
+    Proceeds,
+    /// It is not known yet whether the followers reach the leader. They stay in the ISR meanwhile, because
+    /// only then can they take over.
+    Waits,
+    /// This record elects a successor instead.
+    HandsOver(Box<MetadataRecord>),
+}
+
+impl Controller {
+    /// Elects successors for the leaders that several brokers cannot reach. Returns the number of
+    /// partitions that each has handed over.
+    pub fn hand_over(&mut self) -> Decision<BTreeMap<BrokerId, usize>> {
+        let ids = self.image.brokers().iter().map(|it| it.id);
+        let unreachable: Vec<_> =
+            ids.filter(|id| self.sessions.reach.witnesses(*id).count() > 1).collect();
+        let (mut records, mut counts) = (Vec::new(), BTreeMap::<BrokerId, usize>::new());
+        for leader in unreachable {
+            for (topic, id, partition) in self.image.topics().partitions_of(leader) {
+                if partition.leader == Some(leader)
+                    && let Some(record) = self.elect_successor(topic, id, partition)
+                {
+                    records.push(record);
+                    *counts.entry(leader).or_default() += 1;
+                }
+            }
+        }
+        self.decide(records, counts).divisible()
+    }
+
+    /// Checks whether the leader wants the ISR `isr` only because its followers cannot reach it.
+    pub(super) fn check_shrink(
+        &self,
+        topic: &Topic,
+        id: PartitionId,
+        partition: &Partition,
+        isr: &[BrokerId],
+    ) -> Shrink {
+        let Some(leader) = partition.leader else { return Shrink::Proceeds };
+        if isr.len() >= partition.isr.len() || isr.len() >= self.replicas_needed(topic) {
+            return Shrink::Proceeds;
+        }
+        if let Some(record) = self.elect_successor(topic, id, partition) {
+            return Shrink::HandsOver(Box::new(record));
+        }
+        // Both end soon: a probe has a timeout, and a broker without heartbeats is fenced.
+        let reports = &self.sessions.reach;
+        let is_undecided = |follower: &BrokerId| {
+            !reports.has_heard(*follower)
+                || reports.between(*follower, leader) == Some(Reach::Pending)
+        };
+        let mut removed = partition.isr.iter().filter(|it| !isr.contains(it));
+        if removed.any(is_undecided) { Shrink::Waits } else { Shrink::Proceeds }
+    }
+
+    /// The record that elects a successor, if too few followers reach the leader and more reach another member
+    /// of the ISR.
+    fn elect_successor(
+        &self,
+        topic: &Topic,
+        id: PartitionId,
+        partition: &Partition,
+    ) -> Option<MetadataRecord> {
+        let (leader, reports) = (partition.leader?, &self.sessions.reach);
+        let is_live =
+            |it: &BrokerId| self.image.brokers().is_active(*it) && self.is_online(*it, partition);
+        let live: Vec<_> = partition.replicas.iter().copied().filter(is_live).collect();
+        let is_cut_off = |from, to| reports.between(from, to) == Some(Reach::Unreachable);
+        let followers = || live.iter().copied().filter(|it| *it != leader);
+        // A follower that reports nothing counts for the leader, and not for a successor.
+        let served = followers().filter(|it| !is_cut_off(*it, leader)).count();
+        if served == followers().count() || served + 1 >= self.replicas_needed(topic) {
+            return None;
+        }
+        let would_serve = |to: BrokerId| {
+            live.iter().filter(|it| reports.between(**it, to) == Some(Reach::Reached)).count()
+        };
+        let successor = followers()
+            .filter(|it| partition.isr.contains(it) && !self.sessions.is_doubted(*it))
+            .filter(|it| would_serve(*it) > served)
+            .min_by_key(|it| Reverse(would_serve(*it)))?;
+        let isr = partition.isr.iter().copied().filter(|it| !is_cut_off(*it, successor)).collect();
+        let record =
+            self.change_among(topic.id, id, &|it| it == successor, |change, _| change.isr(isr))?;
+        // The change could also complete a reassignment that removes the successor.
+        matches!(&record, MetadataRecord::PartitionChange(it) if it.leader == successor.0)
+            .then_some(record)
+    }
+
+    /// The size of an ISR that accepts writes, and has more than one copy of them.
+    fn replicas_needed(&self, topic: &Topic) -> usize {
+        self.election_rules(topic).min_isr.max(2)
+    }
+}
