@@ -67,7 +67,8 @@ keys! {
         "odradek.tier.backup.credentials" backup_credentials: Bool = false, fixed,
             "Whether those backups include passwords and SCRAM credentials.";
         "odradek.tier.backup.topics" backup_topics: List = "", dynamic,
-            "Compacted topics whose records those backups include. They may hold passwords.";
+            "Compacted topics whose records those backups include, besides `_schemas`. They may hold \
+             passwords.";
         "odradek.tier.backup.records.max.bytes" backup_records_max_bytes: IntBytes = 33_554_432,
             range(1, 134_217_728), dynamic,
             "Size of those records in all, before compression. A topic that does not fit is reported.";

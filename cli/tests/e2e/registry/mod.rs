@@ -7,4 +7,4 @@ mod figures;
 mod kills;
 mod logins;
 mod serializers;
-mod support;
+pub(crate) mod support;

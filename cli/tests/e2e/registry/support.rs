@@ -10,14 +10,14 @@ use crate::support::eventually;
 use crate::support::process::{self, Finished};
 
 #[derive(Clone)]
-pub(super) struct Curl {
+pub(crate) struct Curl {
     pub(super) url: String,
     options: Vec<String>,
 }
 
 impl Curl {
     /// The registry at the URL in a node's log.
-    pub(super) fn of(node: &Broker) -> Self {
+    pub(crate) fn of(node: &Broker) -> Self {
         let log = node.log();
         let (_, rest) = log.rsplit_once("the schema registry serves url=\"").expect(&log);
         let (url, _) = rest.split_once('"').expect("a closing quote");
@@ -50,13 +50,13 @@ impl Curl {
         })
     }
 
-    pub(super) fn send(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
+    pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let kind = "Content-Type: application/json";
         self.with(&["--request", method, "--header", kind, "--data", body]).call(path)
     }
 
     /// Registers an Avro schema that no other subject has.
-    pub(super) fn register(&self, subject: &str) -> (u16, Value) {
+    pub(crate) fn register(&self, subject: &str) -> (u16, Value) {
         let schema = json!({"type": "record", "name": "R", "doc": subject, "fields": []});
         let body = json!({"schema": schema.to_string()}).to_string();
         self.send("POST", &format!("/subjects/{subject}/versions"), &body)

@@ -1,4 +1,4 @@
-//! The backup holds the compacted topics that a setting names, and a restore brings them back.
+//! The backup holds `_schemas` and the compacted topics that a setting names, and a restore brings them back.
 
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::message::{Message as _, OwnedMessage};
@@ -8,9 +8,11 @@ use rdkafka::topic_partition_list::Offset;
 use super::any_store::Store;
 use super::restore::{ACLS, BACKUPS, assert_rejected, kinds, position, set_default, tier};
 use super::{odradek, value_at, watermarks};
+use crate::registry::support::Curl;
 use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, Record, create_topic};
 use crate::support::eventually;
+use crate::support::needs::Need;
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 
@@ -147,6 +149,52 @@ fn a_drill_reads_a_deleted_topic_from_a_backup_that_newer_ones_have_replaced() {
     assert_rejected(to, "tier restore --drill --from @1", "its oldest is");
     odradek(to, &format!("{line} --drill")).expect_success();
     assert_eq!(watermarks(to, "history", 0), (0, 2));
+}
+
+/// Registers a schema that no other subject has, and returns its id or the error's message.
+fn register(node: &Broker, subject: &str) -> Result<i64, String> {
+    let (_, body) = Curl::of(node).register(subject);
+    body["id"].as_i64().ok_or_else(|| body["message"].to_string())
+}
+
+fn registry_on(store: &Store, more: &[&str]) -> Broker {
+    store.node(&[&[BACKUPS, "odradek.registry.listener=127.0.0.1:0"], more].concat())
+}
+
+#[test]
+fn the_backup_holds_the_schemas_without_a_setting() {
+    if Need::Curl.is_missing() {
+        return;
+    }
+    let store = Store::start();
+    let [old, new] = [(); 2].map(|()| registry_on(&store, &[]));
+    assert_eq!(register(&old, "orders"), Ok(1));
+    odradek(old.address(), "tier backup").expect_success();
+    let (is_ok, report) = tier(new.address(), "restore --drill");
+    assert_eq!((is_ok, kinds(&report)), (true, vec![]), "{report}");
+    assert_eq!(register(&new, "orders"), Ok(1));
+    assert_eq!(register(&new, "refunds"), Ok(10_002));
+}
+
+#[test]
+fn a_restore_without_the_schemas_fails_and_leaves_the_registry_read_only() {
+    if Need::Curl.is_missing() {
+        return;
+    }
+    let store = Store::start();
+    let old = registry_on(&store, &["odradek.tier.backup.records.max.bytes=1"]);
+    let new = registry_on(&store, &[]);
+    assert_eq!(register(&old, "orders"), Ok(1));
+    assert_eq!(kinds(&tier(old.address(), "backup").1), ["unsaved_topic"]);
+    eventually("the status names the topic", LIMIT, || {
+        odradek(old.address(), "status").out.contains("topic _schemas are not saved").then_some(())
+    });
+    let (is_ok, report) = tier(new.address(), "restore --drill");
+    assert_eq!((is_ok, kinds(&report)), (false, vec!["lost_schemas"]), "{report}");
+    let error = register(&new, "refunds").expect_err("no id is given out");
+    assert!(error.contains("read-only mode"), "{error}");
+    assert_eq!(Curl::of(&new).send("PUT", "/mode", r#"{"mode":"READWRITE"}"#).0, 200);
+    assert_eq!(register(&new, "refunds"), Ok(10_001));
 }
 
 #[test]

@@ -1,10 +1,13 @@
-//! Saves the records of the compacted topics that `odradek.tier.backup.topics` names, each whole or not at all.
+//! Saves the records of `_schemas`, and of the compacted topics that `odradek.tier.backup.topics` names, each
+//! whole or not at all.
 
 use cold::BTreeMap;
 use config::Config;
 use engine::ids::{PartitionId, TopicId};
 use replication::cores::PartitionKey;
+use replication::features::SERVES_REGISTRY;
 use replication::image::Image;
+use replication::names::SCHEMAS;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 use wire::record::backup::{BackupLog, BackupTopic, RestoredConfig};
@@ -25,11 +28,23 @@ impl Selection {
     pub(super) fn of(config: &Config, image: &Image) -> Self {
         let settings = config.tier_settings();
         let with_id = |name: &String| (name.clone(), image.topics().named(name).map(|it| it.id));
-        Self {
-            topics: settings.backup_topics.iter().map(with_id).collect(),
-            bytes_max: crate::core::size(settings.backup_records_max_bytes),
+        let mut topics: BTreeMap<_, _> = settings.backup_topics.iter().map(with_id).collect();
+        // Also while our registry is off, because tiered records cannot be decoded without their schemas.
+        if let Some(schemas) = image.topics().named(SCHEMAS)
+            && (has_registry(image) || is_compacted(config, image, SCHEMAS))
+        {
+            topics.insert(SCHEMAS.to_owned(), Some(schemas.id));
         }
+        Self { topics, bytes_max: crate::core::size(settings.backup_records_max_bytes) }
     }
+}
+
+fn has_registry(image: &Image) -> bool {
+    image.brokers().iter().any(|it| it.features.contains_key(SERVES_REGISTRY))
+}
+
+fn is_compacted(config: &Config, image: &Image, topic: &str) -> bool {
+    image.configs().of_topic(config, topic).cleanup_policy.compact
 }
 
 /// The cluster's folder is named after the metadata topic, which otherwise comes with the first tiered topic.
@@ -37,8 +52,13 @@ pub(super) async fn create_folder(core: &TierCore) -> Result<(), String> {
     if metadata_log::topic_id(core).is_some() || core.broker.uptime().is_zero() {
         return Ok(());
     }
-    let selection = Selection::of(&core.config(), &core.image());
-    let Some(topic) = selection.topics.into_values().flatten().next() else { return Ok(()) };
+    let (config, image) = (core.config(), core.image());
+    // Another registry's topic alone is no reason to begin writing to the store.
+    let named = config.tier_settings().backup_topics.iter().map(String::as_str);
+    let mut wanted = named.chain(has_registry(&image).then_some(SCHEMAS));
+    let Some(topic) = wanted.find_map(|it| Some(image.topics().named(it)?.id)) else {
+        return Ok(());
+    };
     let any = PartitionKey { topic, partition: PartitionId(0) };
     metadata_log::partition_for(core, any).await.map(drop)
 }
@@ -56,7 +76,9 @@ pub(super) async fn add_records(
     // Each topic keeps its room, so one that grows does not displace the others.
     let mut used: usize = named.values().flatten().filter_map(|id| earlier(id.0)).map(size).sum();
     let mut failures = Vec::new();
-    for name in named.keys() {
+    // The schemas get their room first.
+    let others = named.keys().filter(|it| *it != SCHEMAS);
+    for name in named.keys().filter(|it| *it == SCHEMAS).chain(others) {
         let Some(topic) = topics.iter_mut().find(|it| it.name == *name) else {
             failures.push(format!("{KEY} names {name}, which does not exist or is internal"));
             continue;
@@ -92,8 +114,11 @@ async fn read(
     mut room: usize,
     bytes_max: usize,
 ) -> Result<Vec<BackupLog>, String> {
-    if !image.configs().of_topic(&core.config(), &topic.name).cleanup_policy.compact {
-        return Err(format!("it is not compacted; remove it from {KEY}, and tier it instead"));
+    if !is_compacted(&core.config(), image, &topic.name) {
+        return Err(match topic.name == SCHEMAS {
+            true => "it is not compacted; set its cleanup.policy to compact".to_owned(),
+            false => format!("it is not compacted; remove it from {KEY}, and tier it instead"),
+        });
     }
     let too_large = format!(
         "they exceed the {room} bytes that are left of {LIMIT_KEY}={bytes_max}; raise that, or \

@@ -18,6 +18,7 @@ use super::compacted;
 use super::conflicts::find_mixed;
 use super::losses::{self, Times};
 use super::partition::{Log, MANIFESTS_MAX};
+use super::schema_log;
 use super::source::Source;
 use crate::tier::backup::{configs_of, is_tiered};
 use crate::tier::delete::ATTEMPTS;
@@ -74,7 +75,8 @@ impl Plan {
         let mut logs = read_logs(job, &chosen, &inventory).await?;
         let node = core.config();
         let times = Times { backup_ms: written_ms, now_ms: core.rt.wall_ms() };
-        let plan = |old: BackupTopic| {
+        let plan = |mut old: BackupTopic| {
+            schema_log::lock_if_lost(&mut old, written_ms, report);
             let logs = logs.remove(&old.topic_id).unwrap_or_default();
             let topic = plan_topic(&old, logs, &node, request, report)?;
             losses::compare_topic(&old, &topic, times, report);

@@ -1,4 +1,5 @@
-//! Adds `NOOP` records, which every schema registry accepts, to the saved records of `_schemas`.
+//! Adds `NOOP` records, which every schema registry accepts, to the saved records of `_schemas`, and makes the
+//! registry read-only if the backup has none.
 //!
 //! Redpanda's records are valid only at the offset in their key, so the gaps before them are filled. And
 //! restored segments can carry ids that are newer than the backup, so the last record reserves the next ids.
@@ -6,9 +7,34 @@
 use engine::batch::builder::NewRecord;
 use engine::batch::header::Batches;
 use engine::batch::records::Records;
-use wire::record::backup::BackupLog;
+use replication::names::SCHEMAS;
+use wire::record::backup::{BackupLog, BackupTopic};
 
+use crate::tier::backup::is_tiered;
 use crate::tier::backup::records::Packer;
+use crate::tier::report::Report;
+
+/// An empty registry would give out the ids of the lost schemas again, and consumers would misread the
+/// restored records. So such a topic gets a record that sets the mode READONLY, which an operator can end.
+pub(super) fn lock_if_lost(topic: &mut BackupTopic, timestamp: i64, report: &Report) {
+    let is_registrys = topic.name == SCHEMAS && topic.partitions.len() == 1 && !is_tiered(topic);
+    if !is_registrys || !topic.logs.is_empty() {
+        return;
+    }
+    let why = topic.unsaved.take().unwrap_or_else(|| "an older release wrote it".to_owned());
+    let text = format!(
+        "the backup lacks the records of {SCHEMAS}, so records that use those schemas cannot be decoded \
+         ({why}). The registry is read-only, so that no new schema gets an old id. Import the schemas \
+         with `odradek schema import` if you have a copy, and then allow writes with PUT /mode and \
+         {{\"mode\":\"READWRITE\"}}"
+    );
+    report.problem("lost_schemas", text);
+    let (mut packer, (key, value)) = (Packer::default(), READ_ONLY);
+    let record =
+        NewRecord { timestamp, key: Some(key), value: Some(value), ..NewRecord::default() };
+    packer.push(0, &record);
+    topic.logs = vec![packer.finish()];
+}
 
 /// The result depends only on `log`, so that a repeated restore recognizes its batches.
 pub(super) fn adapt(log: &BackupLog) -> Result<BackupLog, String> {
@@ -69,6 +95,7 @@ fn number(json: Option<&[u8]>, name: &str) -> Option<i32> {
     })
 }
 
+const READ_ONLY: (&[u8], &[u8]) = (br#"{"keytype":"MODE","magic":0}"#, br#"{"mode":"READONLY"}"#);
 const FILLER: &[u8] = br#"{"keytype":"NOOP","magic":0}"#;
 /// The spelling under which our registry keeps the highest id.
 const RESERVATION: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
@@ -87,6 +114,20 @@ mod tests {
             packer.push(*offset, &NewRecord { key, value, ..NewRecord::default() });
         }
         packer.finish()
+    }
+
+    #[test]
+    fn only_a_backup_without_the_records_of_the_schemas_locks_the_registry() {
+        let empty = vec![BackupLog::default()];
+        for (name, logs, problems) in [(SCHEMAS, vec![], 1), (SCHEMAS, empty, 0), ("t", vec![], 0)]
+        {
+            let (name, partitions) = (name.to_owned(), vec![Default::default()]);
+            let mut topic = BackupTopic { name, logs, partitions, ..BackupTopic::default() };
+            let report = Report::default();
+            lock_if_lost(&mut topic, 0, &report);
+            let records = topic.logs.iter().map(|it| it.offsets.len() as i64).sum();
+            assert_eq!((report.count("lost_schemas", 0), records), (problems, problems));
+        }
     }
 
     #[test]
