@@ -200,6 +200,44 @@ fn a_user_from_bitnamis_variables_logs_in_with_a_jaas_file() {
 }
 
 #[test]
+fn only_a_node_that_has_run_starts_with_a_controller_listener_that_admits_a_client() {
+    let home = broker::home();
+    let jaas = home.path().join("jaas");
+    let section = |name: &str, user: &str, more: &str| {
+        format!("{name} {{ {PLAIN} required username={user} password=p user_{user}=p {more}; }};\n")
+    };
+    let lax = section("KafkaServer", "admin", "user_alice=a")
+        + &section("plaintext.KafkaServer", "node", "");
+    fs::write(&jaas, &lax).expect("a writable home");
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", broker::free_port_pair());
+    let settings = [
+        listeners.as_str(),
+        "odradek.cluster=true",
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN",
+    ];
+    let options = format!("-Djava.security.auth.login.config={}", jaas.display());
+    let mut serve = broker::serve_as_set(&broker::data_of(&home));
+    serve.args(settings.map(|it| format!("--set={it}"))).env("KAFKA_OPTS", &options);
+    let rejected = process::run(serve, b"", Duration::from_secs(60));
+    assert_eq!(rejected.status.code(), Some(2), "{}", rejected.err);
+    assert!(
+        rejected.err.contains("does not start like that; add a section controller.KafkaServer")
+    );
+    assert!(!broker::data_of(&home).join("meta.properties").exists());
+
+    fs::write(&jaas, lax.clone() + &section("controller.KafkaServer", "admin", ""))
+        .expect("written");
+    let mut node = Broker::with_variables(home, &settings, &[("KAFKA_OPTS", options.into())]);
+    assert!(node.stop().success());
+    fs::write(&jaas, lax).expect("a writable home");
+    node.restart();
+    assert!(node.log().contains("admits PLAIN logins"), "{}", node.log());
+}
+
+#[test]
 fn status_warns_of_a_user_that_the_controller_listener_rejects_without_naming_it() {
     let home = broker::home();
     let (jaas, client) = (home.path().join("jaas"), home.path().join("client"));

@@ -74,6 +74,9 @@ pub enum BootError {
         /// What is wrong with a key or trust store.
         reason: String,
     },
+    /// A listener would admit logins that it must not.
+    #[error("{0}")]
+    Logins(String),
     /// The metadata log, or a file beside it, cannot be used.
     #[error("metadata: {0}")]
     Metadata(String),
@@ -126,6 +129,7 @@ impl BootError {
             | Self::TokenKeys { .. }
             | Self::Kerberos { .. }
             | Self::Outgoing { .. }
+            | Self::Logins(_)
             | Self::Join(_) => ExitCode::Usage,
             Self::Bind { .. } => ExitCode::Bind,
             Self::Adopt(_) | Self::Cluster(_) | Self::Unclean(_) => ExitCode::Failed,

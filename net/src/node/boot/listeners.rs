@@ -16,6 +16,7 @@ use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::kerberos::Kerberos;
 use crate::core::node::Listening;
 use crate::core::token_keys::TokenKeys;
+use crate::dirs::{METADATA_TOPIC, metadata};
 
 /// Loads the credentials that this node presents to other nodes.
 pub(super) async fn outgoing(
@@ -30,8 +31,28 @@ pub(super) async fn outgoing(
     Ok(Arc::new(loaded.map_err(failed)?))
 }
 
+/// Fails if the added controller listener would admit logins that the inter-broker listener rejects. A node
+/// that has run before only warns, because the other nodes of an upgraded cluster may use such a login.
+async fn reject_lax_listener(rt: &Rt, config: &Config) -> Result<(), BootError> {
+    let Some(name) = config.listener_admitting_users() else { return Ok(()) };
+    for path in metadata::all_dirs(config) {
+        // A directory that cannot be read is reported later, and may have a metadata log.
+        if rt.exists(&path.join(format!("{METADATA_TOPIC}-0"))).await.unwrap_or(true) {
+            return Ok(());
+        }
+    }
+    Err(BootError::Logins(format!(
+        "the listener {name} would admit PLAIN logins of the JAAS section KafkaServer that {} rejects, \
+         so a client could act as a node. A node with empty log directories does not start like that; \
+         add a section {}.KafkaServer with only the nodes' users",
+        config.inter_broker_listener(),
+        name.to_ascii_lowercase()
+    )))
+}
+
 /// Binds every listener, so that a busy port is found before anything is written.
 pub(super) async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
+    reject_lax_listener(rt, config).await?;
     let mut bound = Vec::new();
     for listener in config.listeners().iter().chain(config.controller_listeners()) {
         let failed = |reason: String| BootError::Bind { listener: listener.to_string(), reason };
