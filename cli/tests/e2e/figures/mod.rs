@@ -1,12 +1,13 @@
 //! The figures on operating a cluster in `perf/CLUSTERS.md`, measured on real processes.
 //!
-//! These tests assert counts and print times. Each takes a minute or two and needs the machine for
+//! Most of these tests assert counts and only print times. Each takes minutes and needs the machine for
 //! itself, so they run only if `ODRADEK_FIGURES` is set, as `.ci/long` does:
 //!
 //! ```sh
-//! .ci/long restart upgrade grow share overload
+//! .ci/long restart upgrade grow share overload addresses
 //! ```
 
+mod addresses;
 mod application;
 mod grow;
 mod history;
