@@ -101,7 +101,7 @@ class Broker:
     def metric(self, name: str) -> float:
         """The sum of a metric's series; not a number if the build lacks it."""
         with urllib.request.urlopen(f"http://127.0.0.1:{self.ports[2]}/metrics", timeout=TIMEOUT_S) as page:
-            values = re.findall(rf"^{name}(?:{{.*}})? (\S+)$", page.read().decode(), re.M)
+            values = re.findall(rf"^{re.escape(name)}(?:{{.*}})? (\S+)$", page.read().decode(), re.M)
         return sum(map(float, values)) if values else float("nan")
 
     def ask_all(self, key: int, version: int, bodies: Iterable[bytes]) -> list[bytes]:

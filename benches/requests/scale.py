@@ -129,8 +129,28 @@ def segment(run: Run) -> Figures:
             raise RuntimeError(f"a lookup has found offset {found} instead of {offset}")
         figures[f"MiB for the {name}"] = (node.counter("io", "rchar") + node.counter("io", "read_bytes") - before) / MIB
 
+    first_file = f"large-0/{0:020}.log*"
+    return figures | deletion(node, lambda: node.delete_records("large", -1), first_file)
+
+
+def topic(run: Run) -> Figures:
+    """The deletion of a topic with 200 partitions of 2 MB, as many as a broker gives up when a fourth one joins."""
+    (node,) = run.cluster(1, {"log.retention.check.interval.ms": 1000})
+    node.create("small", 200, file_delete_delay_ms=2000)
+    node.create("other")
+    node.produce("small", range(200), [Batches(100_000).at(NOW_MS)] * 20)
+    node.stop()
+    node.start()
+    node.connect()
+    return deletion(node, lambda: node.ask(20, 1, array([string("small")]) + pack(">i", 60_000)), "small-*")
+
+
+def deletion(node: Broker, delete: Callable[[], object], files: str) -> Figures:
+    """The slowest Produce to the topic `other`, before `delete` and until the `files` are gone."""
+    one = [Batches(4096).at(NOW_MS)]
+
     def slowest_ms(goes_on: Callable[[], bool]) -> float:
-        slowest, one = 0.0, [large.at(NOW_MS)]
+        slowest = 0.0
         while goes_on():
             began = time.monotonic()
             node.produce("other", [0], one)
@@ -145,11 +165,11 @@ def segment(run: Run) -> Figures:
     os.sync()
     slowest_ms(for_seconds(3))
     usual = slowest_ms(for_seconds(10))
-    node.delete_records("large", -1)
-    during = slowest_ms(lambda: any(node.data.glob(f"large-0/{0:020}.log*")))
+    delete()
+    during = slowest_ms(lambda: any(node.data.glob(files)))
     # The file system may free the blocks with its next commit.
     during = max(during, slowest_ms(for_seconds(6)))
-    return figures | {"slowest Produce ms": usual, "during the deletion": during, "ratio": during / usual}
+    return {"slowest Produce ms": usual, "during the deletion": during, "ratio": during / usual}
 
 
 def lagging(run: Run) -> Figures:
@@ -252,7 +272,7 @@ def pauses(run: Run) -> Figures:
 
 
 def failover(run: Run) -> Figures:
-    """The longest pause in ms of the two other nodes' cores, after the third is killed."""
+    """The longest pause in ms of the two other nodes' cores after the third is killed, and their long steps."""
     nodes = run.cluster(3, {"broker.session.timeout.ms": 9000, "controller.quorum.fetch.timeout.ms": 4000})
     for first in range(0, run.partitions, 1000):
         nodes[0].create_many([f"t-{first + at}" for at in range(10)], 100, 3)
@@ -263,11 +283,19 @@ def failover(run: Run) -> Figures:
         nodes[2].process.kill()
         wait_for(lambda: nodes[0].count_brokers() == 2)
 
-    return {"pause": pause_ms(nodes[:2], kill, 5)}
+    def steps_above(ms: float) -> float:
+        name = "odradek_core_long_step_seconds"
+        bucket = f'{name}_bucket{{core="0",le="{ms / 1000:.9f}"}}'
+        return sum(node.metric(f"{name}_count") - node.metric(bucket) for node in nodes[:2])
+
+    # The histogram's buckets end at powers of two, in nanoseconds.
+    before = {ms: steps_above(ms) for ms in (2**power / 1e6 for power in (22, 23, 24))}
+    pause = pause_ms(nodes[:2], kill, 5)
+    return {"pause": pause} | {f"steps above {ms:.1f} ms": steps_above(ms) - count for ms, count in before.items()}
 
 
 CASES: dict[str, Callable[[Run], Figures]] = {
-    case.__name__: case for case in (idle, events, segment, lagging, pauses, failover)
+    case.__name__: case for case in (idle, events, segment, topic, lagging, pauses, failover)
 }
 
 
