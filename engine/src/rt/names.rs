@@ -2,6 +2,7 @@
 //!
 //! A lookup blocks for many seconds while the name service is down, and cannot be cancelled. So each name has
 //! one lookup at a time, which all callers share, and its last good result is used while lookups hang or fail.
+//! But a name that does not exist loses its addresses, because another machine may have them by now.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +27,7 @@ pub(super) struct Lookup {
 }
 
 struct Entry {
-    /// The last good result, or the last error if there has been none.
+    /// The last addresses that were found, or else the last error.
     result: Result<Vec<SocketAddr>, String>,
     /// When the last lookup began.
     began: Instant,
@@ -94,14 +95,18 @@ impl Lookup {
         &self.host
     }
 
-    /// Stores the result. An error does not replace addresses.
+    /// Stores the result. No addresses mean that the name does not exist. An error means that the name service
+    /// has failed, and does not replace addresses.
     pub(super) fn finish(self, result: Result<Vec<SocketAddr>, String>) {
+        let is_known = result.is_ok();
         let result = match result {
-            Ok(addresses) if addresses.is_empty() => Err("it has no address".to_owned()),
+            Ok(addresses) if addresses.is_empty() => {
+                Err("the name does not exist, or has no address".to_owned())
+            }
             result => result,
         };
         if let Some(entry) = self.names.entries().get_mut(&self.host)
-            && (result.is_ok() || entry.result.is_err())
+            && (is_known || entry.result.is_err())
         {
             entry.result = result;
         }
@@ -161,6 +166,9 @@ mod tests {
         world.set_resolver(node, ResolverOptions::default());
         world.run_for(OUTAGE.delay);
         assert_eq!(resolve(), Some(vec![Some(NEW); 20]));
+        world.set_host("broker", &[]);
+        world.run_for(FRESH);
+        assert_eq!(resolve(), Some(vec![None; 20]), "the name does not exist any more");
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::api::ApiCore;
 use crate::node::boot::{self, BootError, ExitCode};
 use crate::testing::Client;
 
+mod addresses;
 mod defaults;
 mod slips;
 

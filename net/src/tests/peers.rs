@@ -1,29 +1,39 @@
 //! Tests of this node as a client of another Odradek node, and of a misbehaving one.
 
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::Config;
+use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, SimOptions, World};
 use engine::rt::{Rt, Stream};
-use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+use wire::header::ResponseHeader;
+use wire::msg::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use wire::msg::vote::VoteRequest;
+use wire::writer::Writer;
 
 use crate::core::certificates::Outgoing;
-use crate::peer::{Endpoint, PeerError, Peers};
-use crate::testing::Shell;
+use crate::peer::{Endpoint, Misdirection, Occupant, Peer, PeerError, Peers};
+use crate::testing::{Lines, Shell};
 
 const GREETING: ApiVersionsRequest<'_> = ApiVersionsRequest {
     client_software_name: "odradek",
     client_software_version: "1",
     cluster_id: None,
     node_id: -1,
+    expected_cluster_id: None,
+    expected_node_id: -1,
+    called_host: None,
 };
+const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-fn endpoint(addr: SocketAddr) -> Endpoint {
-    Endpoint { host: addr.ip().to_string(), port: addr.port() }
+fn endpoint(addr: SocketAddr) -> Peer {
+    Peer::anyone(Endpoint { host: addr.ip().to_string(), port: addr.port() })
 }
 
 #[test]
@@ -101,7 +111,8 @@ fn against<F: Future<Output = ()> + 'static>(handle: fn(Rt, Stream) -> F) -> Pee
     let requests = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let began = rt.now();
-        let response = peers.call(&endpoint(addr), &GREETING, TIMEOUT).await;
+        let to = Peer::node(CLUSTER, BrokerId(1), endpoint(addr).endpoint);
+        let response = peers.call(&to, &GREETING, TIMEOUT).await;
         assert!(rt.now().since(began) <= TIMEOUT + Duration::from_millis(1));
         response.map(drop).expect_err("no response")
     };
@@ -163,7 +174,7 @@ fn a_silent_address_does_not_hide_the_others() {
     shell.world.set_host("cut-off", &[silent, rejecting]);
     shell.run(Duration::from_secs(600), |rt, addr| async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
-        let to = |host: &str| Endpoint { host: host.to_owned(), port: addr.port() };
+        let to = |host: &str| Peer::anyone(Endpoint { host: host.to_owned(), port: addr.port() });
         for _ in 0..10 {
             peers.open(&to("broker"), TIMEOUT).await.expect("one address accepts");
             let error = peers.open(&to("cut-off"), 10 * TIMEOUT).await.err();
@@ -207,5 +218,119 @@ fn a_channel_logs_in_again_before_its_session_ends() {
         });
         let metrics = &shell.cores[0].metrics;
         assert_eq!((metrics.logins.get(), metrics.connections_refused.get()), (logins, 0));
+    }
+}
+
+fn occupant(error: Option<PeerError>) -> Option<Occupant> {
+    match error? {
+        PeerError::Misdirected(Misdirection { found, .. }) => Some(found),
+        error => panic!("{error}"),
+    }
+}
+
+#[test]
+fn a_connection_ends_before_its_login_if_another_node_responds() {
+    let lines = Lines::of("does not lead to");
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let settings = [
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "listener.name.plaintext.plain.sasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" \
+         password=\"theirs\" user_node=\"theirs\";",
+    ];
+    let shell = Shell::start(7, 1, &settings);
+    let config = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
+    let way = Outgoing::load(config.build().expect("valid").to_brokers()).expect("no files");
+    shell.run(Duration::from_secs(60), |rt, addr| async move {
+        let (peers, at) = (Peers::new(&rt, "1", &Arc::new(way)), || endpoint(addr).endpoint);
+        for (peer, found) in [
+            (Peer::node(CLUSTER, BrokerId(1), at()), None),
+            (Peer::node(CLUSTER, BrokerId(2), at()), Some(Occupant::Member(BrokerId(1)))),
+            (Peer::node("other", BrokerId(1), at()), Some(Occupant::OtherCluster)),
+            (Peer::any_of("other", at()), Some(Occupant::OtherCluster)),
+            (Peer::any_of(CLUSTER, at()), None),
+        ] {
+            assert_eq!(occupant(peers.call(&peer, &GREETING, TIMEOUT).await.err()), found);
+        }
+    });
+    assert_eq!((shell.cores[0].metrics.logins.get(), lines.take().len()), (2, 1));
+}
+
+/// Responds to the next ApiVersions request as a broker would that has version 5, and gives this id.
+async fn respond(
+    stream: &Stream,
+    correlation_id: i32,
+    version: i16,
+    code: ErrorCode,
+    node_id: i32,
+) {
+    drop(stream.recv(&mut [0; 1024]).await);
+    let key = |api: ApiKey| ApiVersion { api_key: api.key(), min_version: 0, max_version: 5 };
+    let api_keys = [ApiKey::Produce, ApiKey::ApiVersions].into_iter().map(key).collect();
+    let response =
+        ApiVersionsResponse { error_code: code.0, api_keys, node_id, ..Default::default() };
+    let mut writer = Writer::new();
+    let frame = writer.begin_frame();
+    ResponseHeader { correlation_id }.encode(&mut writer, ApiKey::ApiVersions, version);
+    response.encode(&mut writer, version).expect("a known version");
+    writer.end_frame(frame).expect("small");
+    drop(stream.send(&[&writer.into_bytes()]).await);
+}
+
+#[test]
+fn the_caller_compares_too_and_an_older_broker_is_checked_by_kafkas_means() {
+    let careless = against(|rt, stream| async move {
+        respond(&stream, 1, 3, ErrorCode::NONE, 2).await;
+        rt.sleep(TIMEOUT).await;
+    });
+    assert_eq!(occupant(Some(careless)), Some(Occupant::Member(BrokerId(2))));
+    let older = against(|rt, stream| async move {
+        respond(&stream, 1, 3, ErrorCode::NONE, -1).await;
+        respond(&stream, 2, 5, ErrorCode::REBOOTSTRAP_REQUIRED, -1).await;
+        rt.sleep(TIMEOUT).await;
+    });
+    assert_eq!(occupant(Some(older)), Some(Occupant::Unknown));
+}
+
+#[test]
+fn an_attempt_at_a_silent_address_gives_way_when_the_name_moves() {
+    let shell = Shell::start(8, 1, &[]);
+    let gone = shell.world.add_node(1);
+    shell.world.crash(gone, Crash::PowerLoss);
+    shell.world.set_host("broker", &[shell.world.ip(gone)]);
+    let rt = shell.world.client_rt();
+    let to = Peer::node(CLUSTER, BrokerId(1), Endpoint { host: "broker".to_owned(), port: 9092 });
+    let peers = Peers::new(&rt, "1", &Arc::default());
+    let opening = rt.spawn("open", async move { peers.open(&to, TIMEOUT).await.map(drop) });
+    shell.world.run_for(Duration::from_secs(1));
+    shell.world.set_host("broker", &[shell.addr.ip()]);
+    assert_eq!(shell.run(2 * TIMEOUT, |_, _| opening).expect("no panic"), Ok(()));
+}
+
+#[test]
+fn only_a_connection_to_a_node_that_gave_no_id_ends_when_the_name_moves() {
+    let at = || Endpoint { host: "broker".to_owned(), port: 9092 };
+    // As Kafka's nodes always do, ours give no id to a caller that names no cluster.
+    for (peer, stays) in
+        [(Peer::node(CLUSTER, BrokerId(1), at()), true), (Peer::anyone(at()), false)]
+    {
+        let shell = Shell::start(9, 1, &[]);
+        let other = shell.world.add_node(1);
+        shell.world.set_host("broker", &[shell.addr.ip()]);
+        let peers = Rc::new(Peers::new(&shell.world.client_rt(), "1", &Arc::default()));
+        let (own, to) = (Rc::clone(&peers), peer.clone());
+        let channel = shell.run(TIMEOUT, |_, _| async move {
+            own.call(&to, &GREETING, TIMEOUT).await.expect("a response");
+            own.open(&to, TIMEOUT).await.expect("it listens")
+        });
+        shell.world.set_host("broker", &[shell.world.ip(other)]);
+        shell.world.run_for(Duration::from_secs(2));
+        let worked = shell.run(TIMEOUT, |_, _| async move {
+            let pooled = peers.call(&peer, &GREETING, TIMEOUT).await;
+            (pooled.is_ok(), channel.call(&GREETING, TIMEOUT).await.is_ok())
+        });
+        assert_eq!(worked, (stays, stays));
     }
 }

@@ -87,14 +87,10 @@ impl Founding {
         self.claim.as_ref()
     }
 
-    /// Notes that a cluster has called this node, or has responded at a join address.
+    /// Notes that a cluster has called this node, or has responded at a join address. Nothing else ends this
+    /// node's claim: a proxy accepts and closes connections for nodes that are empty or down.
     pub fn note_cluster(&mut self) {
         self.knows_cluster = true;
-        self.withdraw();
-    }
-
-    /// Gives up this node's claim, because something that may be a cluster runs at a join address.
-    pub fn withdraw(&mut self) {
         self.claim = None;
     }
 

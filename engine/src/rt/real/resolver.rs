@@ -4,6 +4,7 @@
 //! name service must not hold up a write. A thread starts for a lookup and ends when none is waiting.
 
 use std::collections::VecDeque;
+use std::ffi::CStr;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,8 +54,11 @@ impl Resolver {
 
     fn work(&self) {
         while let Some(lookup) = self.next() {
-            let result = (self.look_up)(lookup.host());
-            lookup.finish(result.map_err(|error| error.to_string()));
+            let result = match (self.look_up)(lookup.host()).map_err(|error| error.to_string()) {
+                Err(error) if is_unknown_name(&error) => Ok(Vec::new()),
+                result => result,
+            };
+            lookup.finish(result);
         }
     }
 
@@ -69,6 +73,16 @@ impl Resolver {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether the name service has responded that the name has no address. The standard library reports only the
+/// text of `getaddrinfo`'s error code, which differs between C libraries.
+fn is_unknown_name(error: &str) -> bool {
+    [libc::EAI_NONAME, libc::EAI_NODATA].into_iter().any(|code| {
+        // SAFETY: `gai_strerror` returns a static string that ends with a NUL, for any code.
+        let text = unsafe { CStr::from_ptr(libc::gai_strerror(code)) };
+        error.ends_with(&*text.to_string_lossy())
+    })
 }
 
 /// With several threads, a few names whose lookups hang do not delay the others.
@@ -89,6 +103,16 @@ mod tests {
     fn hanging(_host: &str) -> io::Result<Vec<SocketAddr>> {
         drop(OUTAGE.read());
         Ok(vec![SocketAddr::from(([127, 0, 0, 1], 0))])
+    }
+
+    #[test]
+    #[cfg(target_env = "gnu")]
+    fn a_missing_name_is_distinguished_from_a_failure_of_the_name_service() {
+        let is_unknown =
+            |text| is_unknown_name(&format!("failed to lookup address information: {text}"));
+        assert!(is_unknown("Name or service not known"));
+        assert!(is_unknown("No address associated with hostname"));
+        assert!(!is_unknown("Temporary failure in name resolution"));
     }
 
     #[test]

@@ -21,11 +21,11 @@ use replication::features::{KRAFT_VERSION, SUPPORTED};
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if is_logging_in(cx) {
         let version = if ApiKey::ApiVersions.supports(cx.version) { cx.version } else { 0 };
-        return build_response(cx, version, ErrorCode::ILLEGAL_SASL_STATE)
+        return build_response(cx, version, ErrorCode::ILLEGAL_SASL_STATE, Introduction::NONE)
             .and_close(cx.unauthenticated());
     }
     if !ApiKey::ApiVersions.supports(cx.version) {
-        return build_response(cx, 0, ErrorCode::UNSUPPORTED_VERSION);
+        return build_response(cx, 0, ErrorCode::UNSUPPORTED_VERSION, Introduction::NONE);
     }
     let request: ApiVersionsRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
@@ -34,19 +34,45 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let (name, version) = (request.client_software_name, request.client_software_version);
     if cx.version >= 3 {
         if !is_valid(name) || !is_valid(version) {
-            return build_response(cx, cx.version, ErrorCode::INVALID_REQUEST);
+            return build_response(cx, cx.version, ErrorCode::INVALID_REQUEST, Introduction::NONE);
         }
         cx.conn.identity.borrow_mut().software = Some((name.to_owned(), version.to_owned()));
     }
+    let own = introduce(cx, &request);
     if let Err(error) = check_destination(cx, &request) {
         let response = ApiVersionsResponse {
             error_code: error.into(),
             throttle_time_ms: cx.throttle_ms(),
+            node_id: own.node_id,
+            has_other_host: own.has_other_host,
             ..ApiVersionsResponse::default()
         };
         return cx.reply(&response);
     }
-    build_response(cx, cx.version, ErrorCode::NONE)
+    build_response(cx, cx.version, ErrorCode::NONE, own)
+}
+
+/// What this node says about itself to another node. No login is needed yet, so it only confirms what the
+/// caller has named, and never gives its cluster id or its hosts.
+#[derive(Clone, Copy)]
+struct Introduction {
+    node_id: i32,
+    has_other_host: bool,
+}
+
+impl Introduction {
+    const NONE: Self = Self { node_id: -1, has_other_host: false };
+}
+
+fn introduce(cx: &Cx, request: &ApiVersionsRequest<'_>) -> Introduction {
+    let node = &cx.core.node;
+    let is_own_host = request.called_host.map(|host| node.advertises(host));
+    cx.conn.identity.borrow_mut().has_called_own_host |= is_own_host == Some(true);
+    let is_own_cluster = request.expected_cluster_id == Some(&*node.cluster_id);
+    Introduction {
+        node_id: if is_own_cluster { node.id.0 } else { -1 },
+        has_other_host: is_own_host == Some(false),
+    }
 }
 
 /// Whether the client is between the SaslHandshake and the end of its first login.
@@ -59,9 +85,15 @@ fn is_logging_in(cx: &Cx) -> bool {
 }
 
 /// Checks that the client has reached the broker that it expects (KIP-1242). If the address now
-/// belongs to another one, the client must bootstrap again. Controllers do not compare, as in Kafka.
+/// belongs to another one, the client must bootstrap again. Controllers do not compare, as in Kafka,
+/// except for what another node expects in Odradek's own fields.
 fn check_destination(cx: &Cx, request: &ApiVersionsRequest<'_>) -> Result<(), ErrorCode> {
     let node = &cx.core.node;
+    if let Some(cluster) = request.expected_cluster_id
+        && (cluster != node.cluster_id || ![-1, node.id.0].contains(&request.expected_node_id))
+    {
+        return Err(ErrorCode::REBOOTSTRAP_REQUIRED);
+    }
     match (request.cluster_id, request.node_id) {
         (None, -1) => Ok(()),
         (None, _) | (_, -1) => Err(ErrorCode::INVALID_REQUEST),
@@ -71,7 +103,7 @@ fn check_destination(cx: &Cx, request: &ApiVersionsRequest<'_>) -> Result<(), Er
     }
 }
 
-fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
+fn build_response(cx: &Cx, version: i16, error: ErrorCode, own: Introduction) -> Reply {
     let image = cx.image();
     // `kraft.version` is stored in the quorum's control records, not in the metadata image.
     let kraft_version = Some((KRAFT_VERSION, cx.core.node.kraft_version.load(Ordering::Relaxed)));
@@ -104,6 +136,8 @@ fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
             })
             .collect(),
         capabilities: TABLE.iter().filter_map(|row| row.key.capability()).collect(),
+        node_id: own.node_id,
+        has_other_host: own.has_other_host,
         ..ApiVersionsResponse::default()
     };
     cx.reply_in(version, &response)

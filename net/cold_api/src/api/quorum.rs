@@ -32,8 +32,10 @@ pub(super) async fn report_if_foreign(cx: &Cx, cluster_id: Option<&str>, directo
     let Some(other) = cluster_id.filter(|id| *id != cx.core.node.cluster_id) else { return };
     let cluster_id = other.chars().take(LOGGED_CHARS_MAX).collect();
     let names_directory = directory.is_some_and(|it| !it.is_zero());
+    let is_for_own_host = cx.conn.identity.borrow().has_called_own_host;
+    let request = ForeignRequest { cluster_id, names_directory, is_for_own_host };
     // Ignore a node that is stopping.
-    let _ = cx.call(CONTROLLER, ForeignRequest { cluster_id, names_directory }).await;
+    let _ = cx.call(CONTROLLER, request).await;
 }
 
 /// This voter's response to a request from another voter.

@@ -67,6 +67,8 @@ pub struct Identity {
     pub login: Option<Box<Login>>,
     /// Library and version, from ApiVersions 3 and later.
     pub software: Option<(String, String)>,
+    /// Whether the client is a node, and has said that it called a host which this node advertises.
+    pub has_called_own_host: bool,
     /// The connection's slot in the connection limits.
     pub slot: ConnectionSlot,
     /// How often the connection has moved to another core. Each move raises the threshold for the next.

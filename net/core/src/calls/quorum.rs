@@ -121,6 +121,9 @@ pub struct ForeignRequest {
     /// Whether it is from a leader and names the receiver's directory. Then that cluster runs, and had a
     /// voter at this address.
     pub names_directory: bool,
+    /// Whether the sender has called a host that this node advertises. Otherwise it may only have an outdated
+    /// address for one of its own nodes.
+    pub is_for_own_host: bool,
 }
 
 /// A quorum request from another voter to this one.

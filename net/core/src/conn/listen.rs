@@ -110,6 +110,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         origin: Origin::Direct,
         login: core.node.listening(listener).logins.as_ref().map(|_| Box::default()),
         software: None,
+        has_called_own_host: false,
         slot,
         moves: 0,
         broker: None,

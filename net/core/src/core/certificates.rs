@@ -13,6 +13,7 @@ use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
+use super::log_limit::Incidents;
 use super::own_tickets::OwnTickets;
 
 /// TLS on one listener; all cores share it.
@@ -100,6 +101,8 @@ pub struct Outgoing {
     current: Mutex<Security>,
     /// Present if the node logs in with Kerberos.
     pub(crate) tickets: Option<OwnTickets>,
+    /// The addresses at which such connections have lately reached the wrong node.
+    pub misdirections: Incidents,
     pub expiry: Expiry,
     seen: Seen,
 }
@@ -113,7 +116,8 @@ impl Outgoing {
         expiry.set(client_certificate(settings));
         let tickets =
             settings.login.as_ref().and_then(|it| it.kerberos.as_ref()).map(OwnTickets::new);
-        Ok(Self { current: Mutex::new(current), tickets, expiry, seen })
+        let (current, misdirections) = (Mutex::new(current), Incidents::default());
+        Ok(Self { current, tickets, misdirections, expiry, seen })
     }
 
     /// The security settings for a new connection.

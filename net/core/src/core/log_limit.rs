@@ -1,9 +1,12 @@
 //! Rate limits for log lines that any client can cause, so that clients cannot fill the disk with
-//! them.
+//! them, and for those that a lasting fault would repeat.
 
 use std::cell::Cell;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use cold::BTreeMap;
+use config::listener::HostPort;
 use engine::rt::Instant;
 
 /// The rate limit of one kind of log line on one core.
@@ -59,6 +62,24 @@ impl LogLimit {
     }
 }
 
+/// When a fault was last seen at each address, so that each incident is logged once. All cores may share it.
+#[derive(Debug, Default)]
+pub struct Incidents(Mutex<BTreeMap<HostPort, Instant>>);
+
+impl Incidents {
+    /// Notes a sighting, and returns whether it begins an incident.
+    pub fn begins(&self, at: &HostPort, now: Instant) -> bool {
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.retain(|_, last| now < *last + INCIDENT_GAP);
+        let has_room = seen.len() < INCIDENTS_MAX || seen.contains_key(at);
+        has_room && seen.insert(at.clone(), now).is_none()
+    }
+}
+
+/// Sightings that are further apart belong to two incidents.
+const INCIDENT_GAP: Duration = Duration::from_secs(60);
+/// Further addresses are not logged while so many have an incident.
+const INCIDENTS_MAX: usize = 256;
 const WINDOW: Duration = Duration::from_secs(10);
 /// Lines allowed per window: enough to identify the client, and few enough to read.
 const LINES_PER_WINDOW: u32 = 10;
@@ -66,6 +87,18 @@ const LINES_PER_WINDOW: u32 = 10;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_incident_is_logged_once_however_long_it_lasts() {
+        let incidents = Incidents::default();
+        let begins = |port, seconds| {
+            let at = HostPort { host: "h".to_owned(), port };
+            incidents.begins(&at, Instant::ZERO + Duration::from_secs(seconds))
+        };
+        assert_eq!((0..600).filter(|second| begins(1, *second)).count(), 1);
+        assert!(begins(2, 600) && begins(1, 700));
+        assert_eq!((0..1000).filter(|port| begins(*port, 800)).count(), INCIDENTS_MAX);
+    }
 
     #[test]
     fn a_flood_becomes_a_few_lines_and_a_count() {

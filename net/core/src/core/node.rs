@@ -140,6 +140,15 @@ impl Node {
         index >= self.listeners.len()
     }
 
+    /// Whether this node advertises the host on any listener, or has it in `controller.quorum.voters`.
+    pub fn advertises(&self, host: &str) -> bool {
+        let listeners = self.listeners.iter().chain(&self.controller_listeners);
+        let as_voter = self.config.voters().iter().filter(|it| it.id == self.id.0);
+        let mut own =
+            listeners.map(|it| &it.advertised_host).chain(as_voter.map(|it| &it.address.host));
+        own.any(|it| it.eq_ignore_ascii_case(host))
+    }
+
     /// Core 0's metadata, for the logins and limits of the schema registry's port. It stays empty on a node
     /// without that port.
     pub fn for_registry(&self) -> Published {

@@ -4,6 +4,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +17,11 @@ use wire::client::{Client, ClientError, Sent, Versions, response_length};
 use wire::msg::api_versions::ApiVersionsResponse;
 use wire::schema::Message;
 
-use super::Endpoint;
-use super::connect::connect;
+use super::connect::{connect, while_resolved};
+use super::identity::Responder;
 use super::incoming::{Incoming, RecordsMemory, SplitRecords};
 use super::login::Login;
+use super::{Endpoint, Misdirection, Peer};
 use crate::conn::socket::Socket;
 use crate::core::certificates::Outgoing;
 use crate::core::deadlines::within;
@@ -41,7 +43,8 @@ pub struct ChannelOptions {
 /// as part of sending, so one task must both send and receive. After an error it is unusable.
 pub struct Channel {
     pub(super) rt: Rt,
-    endpoint: Endpoint,
+    peer: Peer,
+    pub(super) responder: Cell<Responder>,
     pub(super) options: ChannelOptions,
     stream: Socket,
     client: RefCell<Client>,
@@ -53,6 +56,17 @@ pub struct Channel {
     early: RefCell<VecDeque<PeerResponse>>,
     pub(super) login: Cell<Login>,
     broken: Cell<bool>,
+}
+
+/// How far a connection is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Opening {
+    /// It is ready for requests.
+    Full,
+    /// It does not log in, so it only shows which node responds.
+    Greeting,
+    /// The same without TLS, for a listener that has none.
+    PlainGreeting,
 }
 
 /// A partly received response. It is kept here so that a receive can be cancelled and resumed.
@@ -86,6 +100,9 @@ pub enum PeerError {
     /// The connection closed before the response arrived.
     #[error("{endpoint} closed the connection: {reason}")]
     Closed { endpoint: Endpoint, reason: String },
+    /// Another node than the expected one has responded. The request was not sent.
+    #[error("{0}")]
+    Misdirected(Misdirection),
     /// The other node rejected this node's authentication.
     #[error("cannot log in at {endpoint}: {reason}")]
     Stranger { endpoint: Endpoint, reason: String },
@@ -103,6 +120,7 @@ impl PeerError {
         match self {
             Self::Unreachable { endpoint, .. }
             | Self::Closed { endpoint, .. }
+            | Self::Misdirected(Misdirection { endpoint, .. })
             | Self::Stranger { endpoint, .. }
             | Self::Silent { endpoint }
             | Self::Protocol { endpoint, .. } => endpoint,
@@ -140,54 +158,79 @@ impl PeerResponse {
 }
 
 impl Channel {
-    /// Connects, requests the API versions that the other node serves, and authenticates.
+    /// Connects, checks which node responds and which API versions it serves, and authenticates. This begins
+    /// again if the host name moves to another address meanwhile.
     ///
     /// # Errors
     /// If that fails or times out.
     pub fn open<'a>(
         rt: &'a Rt,
-        endpoint: &'a Endpoint,
+        peer: &'a Peer,
         options: &'a ChannelOptions,
         timeout: Duration,
     ) -> LocalBoxFuture<'a, Result<Self, PeerError>> {
+        Self::open_as(rt, peer, options, Opening::Full, timeout)
+    }
+
+    pub(super) fn open_as<'a>(
+        rt: &'a Rt,
+        peer: &'a Peer,
+        options: &'a ChannelOptions,
+        opening: Opening,
+        timeout: Duration,
+    ) -> LocalBoxFuture<'a, Result<Self, PeerError>> {
         Box::pin(async move {
-            let deadline = rt.now() + timeout;
-            let silent = || PeerError::Silent { endpoint: endpoint.clone() };
-            let tls = options.way.current().tls;
-            let connected = within(rt, timeout, connect(rt, endpoint, tls)).await;
-            let stream = connected.ok_or_else(silent)??;
-            let channel = Self {
-                rt: rt.clone(),
-                endpoint: endpoint.clone(),
-                options: options.clone(),
-                stream,
-                client: RefCell::new(Client::new(&*options.client_id)),
-                in_flight: RefCell::default(),
-                sending: Mutex::default(),
-                inbound: Mutex::default(),
-                early: RefCell::default(),
-                login: Cell::new(Login::Unlimited),
-                broken: Cell::new(false),
-            };
-            let greeting = channel.client.borrow_mut().greet(SOFTWARE, env!("CARGO_PKG_VERSION"));
-            let (bytes, sent) = greeting.map_err(|error| channel.failed(error))?;
-            let greet = async {
-                channel.send_bytes(&bytes, sent).await?;
-                channel.receive().await
-            };
-            let response =
-                within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
-            let versions = response.read::<ApiVersionsResponse<'_>>()?;
-            let learnt = channel.client.borrow_mut().learn(&versions);
-            learnt.map_err(|error| channel.failed(error))?;
-            within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
-            Ok(channel)
+            let attempt = |addresses| Self::open_at(rt, peer, options, opening, addresses);
+            let opened = within(rt, timeout, while_resolved(rt, &peer.endpoint, attempt)).await;
+            opened.ok_or_else(|| PeerError::Silent { endpoint: peer.endpoint.clone() })?
         })
+    }
+
+    async fn open_at(
+        rt: &Rt,
+        peer: &Peer,
+        options: &ChannelOptions,
+        opening: Opening,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Self, PeerError> {
+        let tls = options.way.current().tls.filter(|_| opening != Opening::PlainGreeting);
+        let (stream, address) = connect(rt, &peer.endpoint, addresses, tls).await?;
+        let channel = Self {
+            rt: rt.clone(),
+            peer: peer.clone(),
+            responder: Cell::new(Responder::at(address)),
+            options: options.clone(),
+            stream,
+            client: RefCell::new(Client::new(&*options.client_id)),
+            in_flight: RefCell::default(),
+            sending: Mutex::default(),
+            inbound: Mutex::default(),
+            early: RefCell::default(),
+            login: Cell::new(Login::Unlimited),
+            broken: Cell::new(false),
+        };
+        channel.greet().await?;
+        if opening == Opening::Full {
+            channel.log_in().await?;
+            channel.confirm().await?;
+        }
+        Ok(channel)
+    }
+
+    /// Stores the API versions that the other node serves.
+    pub(super) fn learn(&self, response: &ApiVersionsResponse<'_>) -> Result<(), PeerError> {
+        let learnt = self.client.borrow_mut().learn(response);
+        learnt.map_err(|error| self.failed(error))
+    }
+
+    /// The node that this connection was opened for.
+    pub fn peer(&self) -> &Peer {
+        &self.peer
     }
 
     /// The other node's address.
     pub fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
+        &self.peer.endpoint
     }
 
     /// The API versions that the other node serves.
@@ -251,7 +294,7 @@ impl Channel {
             Some(outcome) => outcome,
             None => {
                 self.broken.set(true);
-                Err(PeerError::Silent { endpoint: self.endpoint.clone() })
+                Err(PeerError::Silent { endpoint: self.endpoint().clone() })
             }
         }
     }
@@ -288,6 +331,15 @@ impl Channel {
     async fn prepare(&self) -> Result<(), PeerError> {
         if self.is_broken() {
             return Err(self.closed("after an error"));
+        }
+        // Boxed, so that the future of every request does not carry a lookup's state.
+        if self.responder.get().lookup_due.is_some_and(|due| self.rt.now() >= due)
+            && Box::pin(self.has_moved()).await
+        {
+            self.broken.set(true);
+            let reason = format!("its name no longer resolves to {}", self.address().ip());
+            let endpoint = self.endpoint().clone();
+            return Err(PeerError::Unreachable { endpoint, reason, refused: false });
         }
         self.renew_login().await
     }
@@ -342,7 +394,7 @@ impl Channel {
         })?;
         // A wrong correlation id means that responses are out of step with requests.
         sent.open(&frame).map_err(|error| self.failed(error))?;
-        Ok(PeerResponse { frame, split, sent, endpoint: self.endpoint.clone() })
+        Ok(PeerResponse { frame, split, sent, endpoint: self.endpoint().clone() })
     }
 
     /// Receives the rest of a frame.
@@ -388,11 +440,11 @@ impl Channel {
     }
 
     fn closed(&self, reason: &str) -> PeerError {
-        PeerError::Closed { endpoint: self.endpoint.clone(), reason: reason.to_owned() }
+        PeerError::Closed { endpoint: self.endpoint().clone(), reason: reason.to_owned() }
     }
 
     fn protocol(&self, error: ClientError) -> PeerError {
-        PeerError::Protocol { endpoint: self.endpoint.clone(), error }
+        PeerError::Protocol { endpoint: self.endpoint().clone(), error }
     }
 
     /// As [`Self::protocol`], for errors that make the connection unusable.
@@ -402,7 +454,6 @@ impl Channel {
     }
 }
 
-const SOFTWARE: &str = "odradek";
 /// The reader of a large response is woken at least every this many bytes, because socket buffers
 /// are limited.
 const EXPECT_MAX: usize = 64 << 10;

@@ -1,10 +1,11 @@
 //! Opens a socket to one of a host's addresses.
 //!
 //! Attempts begin at a random address and overlap (RFC 8305), so an unresponsive address does not
-//! block the others.
+//! block the others. Packets to an address that a node has left are often dropped silently, so an attempt also
+//! gives way when the name resolves elsewhere.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,38 +19,85 @@ use security::tls::rustls::ClientConfig;
 
 use super::{Endpoint, PeerError};
 use crate::conn::socket::{Secured, Socket};
+use crate::core::deadlines::within;
 
-/// Connects, with TLS if given. The caller sets the overall timeout.
+/// Runs an attempt with the host's addresses, and begins another whenever the name has left all of them. The
+/// caller sets the overall timeout.
+pub(super) async fn while_resolved<T, F: Future<Output = Result<T, PeerError>>>(
+    rt: &Rt,
+    endpoint: &Endpoint,
+    attempt: impl Fn(Vec<SocketAddr>) -> F,
+) -> Result<T, PeerError> {
+    loop {
+        let addresses = rt.resolve(&endpoint.host, endpoint.port).await;
+        let addresses = addresses.map_err(|reason| unreachable(endpoint, reason, false))?;
+        let moved = pin!(moved(rt, endpoint, &addresses));
+        if let Either::Left((outcome, _)) = select(pin!(attempt(addresses.clone())), moved).await {
+            return outcome;
+        }
+    }
+}
+
+/// Resolves when the host has none of these addresses any more, or does not exist.
+async fn moved(rt: &Rt, endpoint: &Endpoint, from: &[SocketAddr]) {
+    if endpoint.host.parse::<IpAddr>().is_ok() {
+        return std::future::pending().await;
+    }
+    loop {
+        rt.sleep(LOOKUP_PAUSE).await;
+        let now = rt.resolve(&endpoint.host, endpoint.port).await.unwrap_or_default();
+        if !now.iter().any(|it| from.contains(it)) {
+            return;
+        }
+    }
+}
+
+/// Whether the host has addresses, but none of these. A name that has vanished does not count, because a node
+/// loses its name while it hands over its work.
+pub async fn resolves_elsewhere(rt: &Rt, endpoint: &Endpoint, from: &[SocketAddr]) -> bool {
+    let is_known = |address: &SocketAddr| from.iter().any(|it| it.ip() == address.ip());
+    // Requests wait for this, and the lookup of a name without cached addresses may hang.
+    let found = within(rt, LOOKUP_PAUSE, rt.resolve(&endpoint.host, endpoint.port)).await;
+    found.and_then(Result::ok).is_some_and(|now| !now.iter().any(is_known))
+}
+
+/// Connects to one of the addresses, with TLS if given.
 pub(super) async fn connect(
     rt: &Rt,
     endpoint: &Endpoint,
+    mut addresses: Vec<SocketAddr>,
     tls: Option<Arc<ClientConfig>>,
-) -> Result<Socket, PeerError> {
-    let unreachable = |reason: String, refused| PeerError::Unreachable {
-        endpoint: endpoint.clone(),
-        reason,
-        refused,
-    };
-    let addresses = rt.resolve(&endpoint.host, endpoint.port).await;
-    let mut addresses = addresses.map_err(|reason| unreachable(reason, false))?;
+) -> Result<(Socket, SocketAddr), PeerError> {
     if addresses.len() > 1 {
         let first = rt.random_u64() % addresses.len() as u64;
         addresses.rotate_left(usize::try_from(first).expect("an index"));
     }
     let stream = first_to_accept(rt, &addresses).await.map_err(|error| {
-        unreachable(error.to_string(), error.kind() == io::ErrorKind::ConnectionRefused)
+        unreachable(endpoint, error.to_string(), error.kind() == io::ErrorKind::ConnectionRefused)
     })?;
-    let Some(config) = tls else { return Ok(Socket::Plain(stream)) };
+    let address = stream.peer_addr();
+    let Some(config) = tls else { return Ok((Socket::Plain(stream), address)) };
     let secured = Secured::connect(stream, config, &endpoint.host).await;
-    Ok(Socket::Tls(Rc::new(secured.map_err(|why| unreachable(why, false))?)))
+    let secured = secured.map_err(|why| unreachable(endpoint, why, false))?;
+    Ok((Socket::Tls(Rc::new(secured)), address))
 }
 
-/// Checks that a port accepts connections, and sends nothing.
-pub async fn reach(rt: &Rt, endpoint: &Endpoint, timeout: Duration) -> Result<(), PeerError> {
-    match select(pin!(connect(rt, endpoint, None)), pin!(rt.sleep(timeout))).await {
-        Either::Left((connected, _)) => connected.map(drop),
-        Either::Right(_) => Err(PeerError::Silent { endpoint: endpoint.clone() }),
-    }
+fn unreachable(endpoint: &Endpoint, reason: String, refused: bool) -> PeerError {
+    PeerError::Unreachable { endpoint: endpoint.clone(), reason, refused }
+}
+
+/// Checks that a port accepts connections, and returns its address. It sends nothing, so it does not show which
+/// node is there.
+pub async fn reach(
+    rt: &Rt,
+    endpoint: &Endpoint,
+    timeout: Duration,
+) -> Result<SocketAddr, PeerError> {
+    let attempt = |addresses| connect(rt, endpoint, addresses, None);
+    let connected = within(rt, timeout, while_resolved(rt, endpoint, attempt)).await;
+    let (_, address) =
+        connected.ok_or_else(|| PeerError::Silent { endpoint: endpoint.clone() })??;
+    Ok(address)
 }
 
 /// Returns the first connection that succeeds. The next address is tried as soon as an attempt fails, or
@@ -91,5 +139,7 @@ fn significance(error: &io::Error) -> u8 {
 /// How long to wait for one address before also trying the next. The first attempt continues, because the
 /// host may just be far away.
 const ADDRESS_TIME: Duration = Duration::from_millis(100);
+/// How often a name is looked up while an attempt waits. Most of these are served from the cache.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of addresses, and so of sockets, that one call tries.
 const ADDRESSES_MAX: usize = 16;

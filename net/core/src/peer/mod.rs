@@ -5,6 +5,8 @@
 //! | [`Channel`] | one connection with one owner: pipelined requests, and large responses without a copy |
 //! | [`Peers`] | small requests to any node, over a few connections that are kept |
 //!
+//! Each is opened for a [`Peer`], which names the node that must respond; see `identity.rs`.
+//!
 //! Versions are negotiated with ApiVersions. Every wait has a timeout, every length from the wire
 //! has a limit, and an unreachable node is retried only after a backoff.
 
@@ -12,6 +14,7 @@ mod channel;
 mod connect;
 pub mod facts;
 mod fetch_scan;
+mod identity;
 mod incoming;
 mod login;
 pub mod offsets;
@@ -34,8 +37,9 @@ use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use wire::schema::Message;
 
-pub use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
-pub use self::connect::reach;
+pub use self::channel::{Channel, ChannelOptions, Opening, PeerError, PeerResponse};
+pub use self::connect::{reach, resolves_elsewhere};
+pub use self::identity::{EMPTY, Misdirection, Occupant, Peer, greeting};
 pub use self::incoming::{RecordsMemory, SplitRecords};
 pub use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
@@ -46,7 +50,7 @@ use crate::core::certificates::Outgoing;
 pub struct Peers {
     rt: Rt,
     options: ChannelOptions,
-    pub known: RefCell<BTreeMap<Endpoint, Pool>>,
+    pub known: RefCell<BTreeMap<Peer, Pool>>,
 }
 
 /// The connections to one other node, and its backoff.
@@ -94,60 +98,70 @@ impl Peers {
     /// If no response arrives. The request may still have been carried out.
     pub async fn call<'q, Q: Message<'q>>(
         &self,
-        endpoint: &Endpoint,
+        peer: &Peer,
         request: &Q,
         timeout: Duration,
     ) -> Result<PeerResponse, PeerError> {
         let deadline = self.rt.now() + timeout;
-        let lent = self.take(endpoint, deadline).await?;
+        let lent = self.take(peer, deadline).await?;
         let response = lent.channel.call(request, until(&self.rt, deadline)).await;
         match &response {
             Ok(_) => lent.give_back(),
             // The peer's process may have exited, so drop its idle connections too.
-            Err(PeerError::Closed { .. }) => self.close_idle(endpoint),
+            Err(PeerError::Closed { .. }) => self.close_idle(peer),
             Err(_) => {}
         }
         response
     }
 
     /// Closes the idle connections to a node that may have restarted. The next request would fail on one.
-    pub fn close_idle(&self, endpoint: &Endpoint) {
-        if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
+    pub fn close_idle(&self, peer: &Peer) {
+        if let Some(known) = self.known.borrow_mut().get_mut(peer) {
             known.idle.clear();
         }
     }
 
     /// Opens a connection outside the pool, for large or long-running requests.
-    pub async fn open(&self, endpoint: &Endpoint, timeout: Duration) -> Result<Channel, PeerError> {
-        Channel::open(&self.rt, endpoint, &self.options, timeout).await
+    pub async fn open(&self, peer: &Peer, timeout: Duration) -> Result<Channel, PeerError> {
+        Channel::open(&self.rt, peer, &self.options, timeout).await
     }
 
-    async fn take(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
-        let silent = || PeerError::Silent { endpoint: endpoint.clone() };
-        if self.rt.now() >= deadline {
-            return Err(silent());
+    /// As [`Self::open`], but only as far as `opening` says.
+    pub async fn open_as(
+        &self,
+        peer: &Peer,
+        opening: Opening,
+        timeout: Duration,
+    ) -> Result<Channel, PeerError> {
+        Channel::open_as(&self.rt, peer, &self.options, opening, timeout).await
+    }
+
+    async fn take(&self, peer: &Peer, deadline: Instant) -> Result<Lent<'_>, PeerError> {
+        while self.rt.now() < deadline {
+            let expired = async { self.rt.sleep_until(deadline).await };
+            let lent = match select(pin!(self.reserve(peer)), pin!(expired)).await {
+                Either::Left((Some(channel), _)) => Lent { peers: self, channel },
+                Either::Left((None, _)) => return self.connect(peer, deadline).await,
+                Either::Right(_) => break,
+            };
+            if !lent.channel.has_moved().await {
+                return Ok(lent);
+            }
+            self.close_idle(peer);
         }
-        let expired = async { self.rt.sleep_until(deadline).await };
-        let idle = match select(pin!(self.reserve(endpoint)), pin!(expired)).await {
-            Either::Left((idle, _)) => idle,
-            Either::Right(_) => return Err(silent()),
-        };
-        match idle {
-            Some(channel) => Ok(Lent { peers: self, channel }),
-            None => self.connect(endpoint, deadline).await,
-        }
+        Err(PeerError::Silent { endpoint: peer.endpoint.clone() })
     }
 
     /// Waits for a slot, and counts it as busy. Returns its connection, unless that has yet to be opened.
-    async fn reserve(&self, endpoint: &Endpoint) -> Option<Rc<Channel>> {
-        let queue = Rc::clone(&self.known.borrow_mut().entry(endpoint.clone()).or_default().queue);
+    async fn reserve(&self, peer: &Peer) -> Option<Rc<Channel>> {
+        let queue = Rc::clone(&self.known.borrow_mut().entry(peer.clone()).or_default().queue);
         let _first = queue.first.lock().await;
         loop {
             let now = self.rt.now();
             let paused_until = {
                 let mut all = self.known.borrow_mut();
                 forget_idle(&mut all, now);
-                let known = all.get_mut(endpoint).expect("a pool with a queue is kept");
+                let known = all.get_mut(peer).expect("a pool with a queue is kept");
                 let idle = known.idle.pop().map(|(channel, _)| channel);
                 let paused_until = known.pause.map(|(until, _)| until).filter(|until| *until > now);
                 if idle.is_some() || paused_until.is_none() && known.busy < CONNECTIONS_MAX {
@@ -164,12 +178,11 @@ impl Peers {
     }
 
     /// Opens a connection in a slot that is already counted as busy.
-    async fn connect(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
-        let mut place = BusySlot { peers: self, endpoint, kept: false };
-        let opened =
-            Channel::open(&self.rt, endpoint, &self.options, until(&self.rt, deadline)).await;
+    async fn connect(&self, peer: &Peer, deadline: Instant) -> Result<Lent<'_>, PeerError> {
+        let mut place = BusySlot { peers: self, peer, kept: false };
+        let opened = Channel::open(&self.rt, peer, &self.options, until(&self.rt, deadline)).await;
         let mut all = self.known.borrow_mut();
-        let known = all.entry(endpoint.clone()).or_default();
+        let known = all.entry(peer.clone()).or_default();
         match opened {
             Ok(channel) => {
                 known.pause = None;
@@ -189,8 +202,8 @@ impl Peers {
         }
     }
 
-    fn release(&self, endpoint: &Endpoint) {
-        if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
+    fn release(&self, peer: &Peer) {
+        if let Some(known) = self.known.borrow_mut().get_mut(peer) {
             known.busy -= 1;
             known.queue.freed.raise();
         }
@@ -201,14 +214,14 @@ impl Peers {
 /// reservation, unless the connection was established.
 struct BusySlot<'a> {
     peers: &'a Peers,
-    endpoint: &'a Endpoint,
+    peer: &'a Peer,
     kept: bool,
 }
 
 impl Drop for BusySlot<'_> {
     fn drop(&mut self) {
         if !self.kept {
-            self.peers.release(self.endpoint);
+            self.peers.release(self.peer);
         }
     }
 }
@@ -222,7 +235,7 @@ struct Lent<'a> {
 impl Lent<'_> {
     fn give_back(self) {
         let now = self.peers.rt.now();
-        if let Some(known) = self.peers.known.borrow_mut().get_mut(self.channel.endpoint()) {
+        if let Some(known) = self.peers.known.borrow_mut().get_mut(self.channel.peer()) {
             known.idle.push((Rc::clone(&self.channel), now));
         }
     }
@@ -230,12 +243,12 @@ impl Lent<'_> {
 
 impl Drop for Lent<'_> {
     fn drop(&mut self) {
-        self.peers.release(self.channel.endpoint());
+        self.peers.release(self.channel.peer());
     }
 }
 
 /// Closes idle connections before the other side does, and drops the state of unused nodes.
-fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
+fn forget_idle(all: &mut BTreeMap<Peer, Pool>, now: Instant) {
     all.retain(|_, known| {
         known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
         let pausing = known.pause.is_some_and(|(until, backoff)| until + backoff.pause() > now);

@@ -11,9 +11,8 @@ use std::time::Duration;
 use cold::{BTreeSet, join_all};
 use engine::ids::BrokerId;
 use futures_util::future::{Either, select};
-use wire::msg::api_versions::ApiVersionsRequest;
 
-use super::{PeerCore, PeerError};
+use super::{PeerCore, PeerError, greeting};
 use crate::core::probes::Step;
 
 impl PeerCore {
@@ -46,10 +45,15 @@ impl PeerCore {
 
     async fn probe(&self, id: BrokerId, epoch: i64) {
         let alive = async {
-            while let Err(PeerError::Closed { .. } | PeerError::Unreachable { refused: true, .. }) =
-                self.send_probe(id).await
-            {
-                self.rt.sleep(RETRY_PAUSE).await;
+            loop {
+                match self.send_probe(id).await {
+                    Err(
+                        PeerError::Closed { .. } | PeerError::Unreachable { refused: true, .. },
+                    ) => {
+                        self.rt.sleep(RETRY_PAUSE).await;
+                    }
+                    outcome => return outcome,
+                }
             }
         };
         let began = self.rt.now();
@@ -57,7 +61,11 @@ impl PeerCore {
         let outcome = select(replaced, select(alive, self.rt.sleep(TIMEOUT))).await;
         let ended_epoch = matches!(outcome, Either::Left(_)).then_some(epoch);
         // Probe a hanging or unreachable broker less often, so that it delays few responses.
-        let is_slow = self.rt.now().since(began) >= SLOW;
+        let is_slow = self.rt.now().since(began) >= SLOW
+            || matches!(
+                outcome,
+                Either::Right((Either::Left((Err(PeerError::Misdirected(_)), _)), _))
+            );
         self.node.probes.note(id, self.rt.now() + if is_slow { REST } else { FRESH }, ended_epoch);
     }
 
@@ -69,12 +77,7 @@ impl PeerCore {
 
     async fn send_probe(&self, id: BrokerId) -> Result<(), PeerError> {
         let Some(endpoint) = self.broker_endpoint(id) else { return Ok(()) };
-        let request = ApiVersionsRequest {
-            client_software_name: "odradek",
-            client_software_version: env!("CARGO_PKG_VERSION"),
-            ..Default::default()
-        };
-        self.brokers.call(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
+        self.brokers.call(&endpoint, &greeting(), RESPONSE_TIMEOUT).await.map(drop)
     }
 
     /// A broker's epoch, if it is registered and unfenced.

@@ -17,7 +17,7 @@ use wire::msg::update_raft_voter::{
 use super::ControllerCore;
 use super::remote::active_controller;
 use super::seats::{Reminder, Warnings};
-use crate::peer::{Endpoint, PeerError};
+use crate::peer::{Peer, PeerError};
 use crate::quorum::MetadataReplica;
 
 /// Keeps this controller's entry in the voter set up to date, until the node stops.
@@ -114,10 +114,7 @@ fn would_be_second(replica: &MetadataReplica) -> bool {
         && replica.committed(|loader| loader.image().controllers().iter().count()) < 3
 }
 
-async fn update_voter(
-    replica: &MetadataReplica,
-    leader: &Endpoint,
-) -> Result<ErrorCode, PeerError> {
+async fn update_voter(replica: &MetadataReplica, leader: &Peer) -> Result<ErrorCode, PeerError> {
     let own = replica.own_voter();
     let listeners = own.endpoints.iter().map(|it| update::Listener {
         name: &it.name,
@@ -142,7 +139,7 @@ async fn update_voter(
 /// Removes the stale voter that has this node's id and the directory id of a lost disk.
 async fn remove(
     replica: &MetadataReplica,
-    leader: &Endpoint,
+    leader: &Peer,
     former: ReplicaKey,
 ) -> Result<ErrorCode, PeerError> {
     let request = RemoveRaftVoterRequest {
@@ -154,7 +151,7 @@ async fn remove(
     Ok(ErrorCode(response.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
 }
 
-async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode, PeerError> {
+async fn join(replica: &MetadataReplica, leader: &Peer) -> Result<ErrorCode, PeerError> {
     let Voter { directory, endpoints, .. } = replica.own_voter();
     let listeners =
         endpoints.iter().map(|it| add::Listener { name: &it.name, host: &it.host, port: it.port });

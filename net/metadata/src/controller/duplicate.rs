@@ -16,7 +16,7 @@ use wire::primitives::Uuid;
 
 use crate::boot_error::BootError;
 use crate::dirs::METADATA_TOPIC;
-use crate::peer::{Endpoint, Peers};
+use crate::peer::{Endpoint, Peer, Peers};
 
 /// A node that is starting. The listener to which `peers` connect must still be closed on this node, or it
 /// would find itself.
@@ -68,7 +68,8 @@ impl Starting<'_> {
         // No image lists this topic, so the response stays small.
         let topics = vec![METADATA_TOPIC.to_owned()];
         let request = DescribeFactsRequest { sections, topics, ..Default::default() };
-        let channel = self.peers.open(address, TIMEOUT).await.ok()?;
+        let peer = Peer::any_of(self.cluster_id, address.clone());
+        let channel = self.peers.open(&peer, TIMEOUT).await.ok()?;
         let facts: DescribeFactsResponse =
             channel.call(&request, TIMEOUT).await.ok()?.read().ok()?;
         (ErrorCode(facts.error_code) == ErrorCode::NONE && facts.node.cluster_id == self.cluster_id)

@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Only a refused connection counts, and only at an address that this controller has reached during
-//! the broker's current registration. An address that never worked from here, or an unreachable
-//! machine, proves nothing. If several ports start refusing together, the fault may be on this
-//! side, so the session timeout decides.
+//! the broker's current registration. An address that never worked from here, one at which another node
+//! has responded, or an unreachable machine, proves nothing. If several ports start refusing together, the
+//! fault may be on this side, so the session timeout decides.
 
 use std::cell::RefCell;
 use std::io;
@@ -18,6 +18,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::BTreeMap;
+use config::listener::ListenerSecurity;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
 use futures_util::future::{Either, select};
@@ -27,6 +28,7 @@ use replication::image::Image;
 use super::ActiveController;
 use super::ControllerCore;
 use crate::calls::connections::BrokerOf;
+use crate::peer::{self, Endpoint, Opening, PeerError};
 use crate::quorum::{MetadataReplica, monotonic};
 
 /// What this node knows about brokers that may have exited. A standby controller tracks this too,
@@ -34,11 +36,20 @@ use crate::quorum::{MetadataReplica, monotonic};
 #[derive(Default)]
 pub(crate) struct FastFencing {
     /// The address at which each broker was reached.
-    reached: RefCell<BTreeMap<BrokerOf, SocketAddr>>,
+    reached: RefCell<BTreeMap<BrokerOf, Reached>>,
     /// Brokers whose port is being probed, and when each last disconnected.
     sought: RefCell<BTreeMap<BrokerOf, Duration>>,
     /// Brokers whose port recently began to refuse connections, and when.
     lately: RefCell<Vec<(Duration, BrokerOf)>>,
+}
+
+/// Where a broker was reached.
+#[derive(Clone, Debug)]
+struct Reached {
+    address: SocketAddr,
+    /// The registered endpoint, if the node there has given no id. The address then counts only until that name
+    /// resolves elsewhere.
+    unconfirmed: Option<Endpoint>,
 }
 
 impl FastFencing {
@@ -82,18 +93,18 @@ impl ActiveController {
     }
 
     fn probe(self: &Rc<Self>, broker: BrokerOf) {
-        let address = self.lost.reached.borrow().get(&broker).copied();
+        let reached = self.lost.reached.borrow().get(&broker).cloned();
         logging::debug!(
             broker = broker.id.0,
-            ?address,
+            address = ?reached.as_ref().map(|it| it.address),
             "checking whether a broker's process has exited"
         );
         let hung_up = monotonic(&self.core);
-        if let Some(address) = address
+        if let Some(reached) = reached
             && self.lost.sought.borrow_mut().insert(broker, hung_up).is_none()
         {
             let active = Rc::clone(self);
-            self.core.rt.spawn("broker-lost", probe(active, broker, address)).detach();
+            self.core.rt.spawn("broker-lost", probe(active, broker, reached)).detach();
         }
     }
 }
@@ -109,7 +120,8 @@ fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
 }
 
 /// Probes a broker that disconnected, and fences it if its process has exited.
-async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
+async fn probe(active: Rc<ActiveController>, broker: BrokerOf, reached: Reached) {
+    let Reached { address, unconfirmed } = reached;
     let begins = || active.lost.note(monotonic(&active.core), broker);
     // A new disconnect extends the probe: the broker may close one connection, and die later.
     let is_sought = || {
@@ -119,6 +131,11 @@ async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAd
     let is_gone = refuses(&active.core.rt, address, is_sought, begins).await;
     active.lost.sought.borrow_mut().remove(&broker);
     if !is_gone {
+        return;
+    }
+    if let Some(endpoint) = &unconfirmed
+        && peer::resolves_elsewhere(&active.core.rt, endpoint, &[address]).await
+    {
         return;
     }
     let unfenced = unfenced(&active.replica);
@@ -207,7 +224,7 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
                 continue;
             }
             match reached(&replica, broker.id).await {
-                Some(address) => drop(lost.reached.borrow_mut().insert(broker, address)),
+                Some(found) => drop(lost.reached.borrow_mut().insert(broker, found)),
                 None => is_done = false,
             }
         }
@@ -224,19 +241,36 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     }
 }
 
-/// The first address in a broker's registration that accepts a connection.
-async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> {
-    let endpoints = replica.committed(|loader| {
-        let broker = loader.image().brokers().get(id)?;
-        let endpoints = broker.endpoints.iter();
-        Some(endpoints.map(|end| (end.host.to_string(), end.port)).collect::<Vec<_>>())
-    });
-    let rt = &replica.core.rt;
-    for (host, port) in endpoints? {
-        for address in rt.resolve(&host, port).await.unwrap_or_default() {
-            if connect(rt, address).await.is_ok() {
-                return Some(address);
+/// The first address in a broker's registration that leads to it, beginning with the inter-broker listener.
+async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<Reached> {
+    let (core, config) = (&replica.core, &replica.core.node.config);
+    let endpoints =
+        replica.committed(|loader| Some(loader.image().brokers().get(id)?.endpoints.to_vec()))?;
+    let (first, others): (Vec<_>, Vec<_>) =
+        endpoints.into_iter().partition(|it| *it.name == *config.inter_broker_listener());
+    for registered in first.iter().chain(&others) {
+        let endpoint = Endpoint { host: registered.host.to_string(), port: registered.port };
+        let plain = [ListenerSecurity::Plaintext, ListenerSecurity::SaslPlaintext];
+        let opening = if plain.iter().any(|it| it.id() == registered.security_protocol) {
+            Opening::PlainGreeting
+        } else if config.roles().broker && *registered.name == *config.inter_broker_listener() {
+            Opening::Greeting
+        } else {
+            // This node has no TLS settings for that listener.
+            match peer::reach(&core.rt, &endpoint, TIMEOUT).await {
+                Ok(address) => return Some(Reached { address, unconfirmed: Some(endpoint) }),
+                Err(_) => continue,
             }
+        };
+        let broker = core.peers.node_at(id, endpoint);
+        match core.peers.brokers.open_as(&broker, opening, TIMEOUT).await {
+            Ok(channel) => {
+                let unconfirmed = channel.node_id().is_none().then_some(broker.endpoint);
+                return Some(Reached { address: channel.address(), unconfirmed });
+            }
+            // Its other listeners probably have the same host.
+            Err(PeerError::Misdirected(_)) => return None,
+            Err(_) => {}
         }
     }
     None

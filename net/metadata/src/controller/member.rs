@@ -20,7 +20,7 @@ use crate::calls::Failure;
 use crate::calls::quorum::AdmitNode;
 use crate::core::Serve;
 use crate::dirs::controllers;
-use crate::peer::{Endpoint, PeerError, Peers};
+use crate::peer::{Endpoint, Peer, PeerError, Peers};
 use crate::quorum::MetadataReplica;
 
 /// A response to JoinCluster.
@@ -31,13 +31,15 @@ pub struct Welcome {
     pub controllers: Vec<Endpoint>,
     /// This node's id, if it has applied for one.
     pub outcome: Result<BrokerId, Failure>,
+    /// Whether the other node was called by a name that it does not advertise.
+    pub is_alias: bool,
 }
 
 /// Sends JoinCluster. An applicant without addresses only looks up the controllers. Returns `None`
 /// if the other node does not know the request.
 pub async fn send(
     peers: &Peers,
-    to: &Endpoint,
+    to: &Peer,
     cluster_id: Option<&str>,
     applicant: &Applicant,
 ) -> Result<Option<Welcome>, PeerError> {
@@ -55,7 +57,7 @@ pub async fn send(
 /// Like [`send`], for a request that is built already.
 pub async fn send_request(
     peers: &Peers,
-    to: &Endpoint,
+    to: &Peer,
     request: &JoinClusterRequest<'_>,
 ) -> Result<Option<Welcome>, PeerError> {
     let channel = peers.open(to, CONNECT_TIMEOUT).await?;
@@ -72,7 +74,8 @@ pub async fn send_request(
     let listed = response.controllers.iter().take(controllers::ADDRESSES_MAX);
     let controllers = listed.map(|it| Endpoint { host: it.host.to_owned(), port: it.port });
     let cluster_id = response.cluster_id.to_owned();
-    Ok(Some(Welcome { cluster_id, controllers: controllers.collect(), outcome }))
+    let (controllers, is_alias) = (controllers.collect(), channel.is_alias());
+    Ok(Some(Welcome { cluster_id, controllers, outcome, is_alias }))
 }
 
 /// This node's advertised addresses, without an id.

@@ -27,10 +27,11 @@ pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
         });
         for id in fenced {
             let Some(at) = core.peers.broker_endpoint(id) else { continue };
+            // The connection itself reports a node of this release. Only an older one responds here.
             let sent = member::send(&core.peers.brokers, &at, None, &Applicant::default()).await;
             let theirs = sent.ok().flatten().map(|welcome| welcome.cluster_id);
             if theirs.is_some_and(|it| !it.is_empty() && it != core.node.cluster_id) {
-                replica.warn_of_stray(id, &at);
+                replica.warn_of_stray(id, &at.endpoint);
             }
         }
     }

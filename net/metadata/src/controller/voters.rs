@@ -10,7 +10,7 @@ use replication::controller::notes::{Note, SET};
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRejection};
 use wire::error_code::ErrorCode;
-use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::msg::api_versions::ApiVersionsResponse;
 
 use super::ActiveController;
 use super::ControllerCore;
@@ -18,7 +18,7 @@ use super::remote::active_controller;
 use crate::calls::Failure;
 use crate::calls::quorum::{ChangeVoters, VotersChanged};
 use crate::core::Serve;
-use crate::peer::{Endpoint, PeerError};
+use crate::peer::{Peer, PeerError, greeting};
 use crate::quorum::Proposal;
 
 impl Serve<ControllerCore> for ChangeVoters {
@@ -131,6 +131,7 @@ impl ActiveController {
             let why = "a voter needs a listener by which the others reach it";
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
         };
+        let endpoint = self.core.peers.node_at(key.id, endpoint);
         let levels = self.levels_of(&endpoint).await.map_err(|error| {
             let why = format!("the new voter does not respond, so it is not added: {error}");
             Failure::new(ErrorCode::REQUEST_TIMED_OUT, why)
@@ -146,13 +147,8 @@ impl ActiveController {
         Ok(VoterChange::Add(key, Voter { kraft_version: levels, ..voter }))
     }
 
-    async fn levels_of(&self, endpoint: &Endpoint) -> Result<LevelRange, PeerError> {
-        let request = ApiVersionsRequest {
-            client_software_name: "odradek",
-            client_software_version: env!("CARGO_PKG_VERSION"),
-            ..Default::default()
-        };
-        let response = self.core.peers.controllers.call(endpoint, &request, TIMEOUT).await?;
+    async fn levels_of(&self, voter: &Peer) -> Result<LevelRange, PeerError> {
+        let response = self.core.peers.controllers.call(voter, &greeting(), TIMEOUT).await?;
         let response = response.read::<ApiVersionsResponse<'_>>()?;
         let known = response.supported_features.iter().find(|it| it.name == "kraft.version");
         // A node that does not list the feature supports only level 0.

@@ -5,7 +5,7 @@
 //! address in a request or response takes precedence. That holds only for its epoch: a controller
 //! must restart to change its address, and never leads in the same epoch again.
 //!
-//! Without a leader no stored address can change. So if another node responds at a voter's address, a
+//! Without a leader no stored address can change. So if another node or none responds at a voter's address, a
 //! candidate searches for that voter at the other known addresses.
 
 use cold::{BTreeMap, BTreeSet};
@@ -17,13 +17,18 @@ use wire::plant::Plant;
 use super::MetadataReplica;
 use super::leader_address::LeaderAddress;
 use crate::dirs::controllers::ADDRESSES_MAX;
-use crate::peer::Endpoint;
+use crate::peer::{Endpoint, Peer};
 
 impl MetadataReplica {
-    /// The address of the quorum's leader, if it is known and another node.
-    pub(crate) fn active_controller(&self) -> Option<Endpoint> {
+    /// The quorum's leader at its address, if it is known and another node.
+    pub(crate) fn active_controller(&self) -> Option<Peer> {
         let leader = self.quorum.borrow().leader()?;
-        (leader != self.core.node.id).then(|| self.address_of(leader))?
+        (leader != self.core.node.id).then(|| self.peer(leader))?
+    }
+
+    /// A controller at its address.
+    pub(super) fn peer(&self, controller: BrokerId) -> Option<Peer> {
+        Some(self.core.peers.node_at(controller, self.address_of(controller)?))
     }
 
     /// Resolves when a leader is known, other than the one and the epoch at the time of this call.
@@ -57,7 +62,7 @@ impl MetadataReplica {
         let candidates = others()
             .filter_map(|id| self.address_of(id))
             .chain(others().filter(is_tried).filter_map(|id| self.address_as_voter(id)))
-            .chain(self.active_controller())
+            .chain(self.active_controller().map(|it| it.endpoint))
             .chain(servers.cloned());
         let mut found = Vec::new();
         for candidate in candidates {
@@ -126,9 +131,28 @@ impl MetadataReplica {
     /// controller ports of the join addresses.
     pub(super) fn possible_addresses(&self) -> BTreeSet<Endpoint> {
         let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        let stored = voters.into_iter().filter_map(|id| self.stored_address(id));
+        stored.chain(self.join_controllers()).collect()
+    }
+
+    /// The addresses at which a follower asks for the leader. The join addresses are among them only once it has
+    /// had no leader for longer than a failover takes, because they may be years old.
+    pub(super) fn fallback_addresses(&self) -> Vec<Endpoint> {
+        let mut found = self.controllers();
+        if !self.has_heard_lately() {
+            let joined: Vec<_> = self.join_controllers().filter(|it| !found.contains(it)).collect();
+            found.extend(joined);
+        }
+        found
+    }
+
+    /// The controller ports of the join addresses, without this node's own.
+    fn join_controllers(&self) -> impl Iterator<Item = Endpoint> {
+        let own = &self.core.node.controller_listeners;
         let joined = self.core.node.config.join_addresses().into_iter();
-        let joined = joined.map(|it| Endpoint { port: it.port.saturating_add(1), ..it });
-        voters.into_iter().filter_map(|id| self.stored_address(id)).chain(joined).collect()
+        joined.map(|it| Endpoint { port: it.port.saturating_add(1), ..it }).filter(|it| {
+            !own.iter().any(|own| own.advertised_host == it.host && own.advertised_port == it.port)
+        })
     }
 
     /// Uses this address for a voter until its stored address changes.
@@ -138,12 +162,17 @@ impl MetadataReplica {
         if addresses.0 != addresses.1 && moved.get(&voter) != Some(&addresses) {
             let (stored, found) = &addresses;
             logging::warn!(
-                "voter {voter} responds at {found}, and another node at its address {stored}; the \
+                "voter {voter} responds at {found}, and not at its address {stored}; the \
                  election continues with the new address. If controller.quorum.voters is set, \
                  correct it on every node"
             );
         }
         moved.insert(voter, addresses);
+    }
+
+    /// Notes that a voter has not responded at this address. If it had moved there, it may be back at its stored one.
+    pub(super) fn note_absent(&self, voter: BrokerId, at: &Endpoint) {
+        self.follower_state.moved.borrow_mut().retain(|id, (_, found)| *id != voter || found != at);
     }
 
     fn address_as_voter(&self, controller: BrokerId) -> Option<Endpoint> {

@@ -12,11 +12,10 @@ use engine::ids::BrokerId;
 use replication::quorum::outage::{Outage, Reach};
 use replication::quorum::{QuorumDescription, ReplicaKey};
 use replication::streak::Streak;
-use wire::msg::api_versions::ApiVersionsRequest;
 
 use super::{MetadataReplica, monotonic};
 use crate::core::deadlines::millis;
-use crate::peer::{PeerError, Peers};
+use crate::peer::{PeerError, Peers, greeting};
 
 /// The result of the last probe, while there is no active controller.
 #[derive(Default)]
@@ -25,10 +24,13 @@ pub(super) struct Contact(RefCell<Option<Reach>>);
 impl MetadataReplica {
     /// Whether this node leads the quorum, or its last fetch from the leader succeeded a moment ago.
     pub fn has_controller(&self) -> bool {
-        let is_recent = |(_, at)| monotonic(&self.core) < at + self.silence_max();
         self.leads.get().is_some()
-            || self.follower_state.error.borrow().is_none()
-                && self.last_heard().is_some_and(is_recent)
+            || self.follower_state.error.borrow().is_none() && self.has_heard_lately()
+    }
+
+    /// Whether a leader has responded to this node within the fetch timeout.
+    pub(super) fn has_heard_lately(&self) -> bool {
+        self.last_heard().is_some_and(|(_, at)| monotonic(&self.core) < at + self.silence_max())
     }
 
     /// Records a failed request to the controller, and returns whether to log it. A failover is not
@@ -104,13 +106,8 @@ impl MetadataReplica {
 
     /// The error is `None` if the voter's address is unknown.
     async fn probe(&self, peers: &Peers, voter: BrokerId) -> Result<(), Option<PeerError>> {
-        let Some(endpoint) = self.address_of(voter) else { return Err(None) };
-        let request = ApiVersionsRequest {
-            client_software_name: "odradek",
-            client_software_version: env!("CARGO_PKG_VERSION"),
-            ..Default::default()
-        };
-        let response = peers.call(&endpoint, &request, PROBE_TIMEOUT).await;
+        let Some(voter) = self.peer(voter) else { return Err(None) };
+        let response = peers.call(&voter, &greeting(), PROBE_TIMEOUT).await;
         response.map(drop).map_err(Some)
     }
 

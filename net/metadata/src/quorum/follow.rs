@@ -35,7 +35,7 @@ use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
-use crate::peer::{Channel, Endpoint, PeerError, PeerResponse, Peers};
+use crate::peer::{Channel, Endpoint, Occupant, Peer, PeerError, PeerResponse, Peers};
 
 /// This node's state as a follower of the metadata log.
 #[derive(Default)]
@@ -125,7 +125,7 @@ pub(super) enum FollowError {
 }
 
 impl FollowError {
-    /// Whether an election or a stopped controller explains the error. If that lasts,
+    /// Whether an election or a stopped or moved controller explains the error. If that lasts,
     /// [`contact`](super::contact) logs it.
     fn is_routine(&self) -> bool {
         matches!(
@@ -140,6 +140,7 @@ impl FollowError {
                 | Self::Peer(
                     PeerError::Unreachable { refused: true, .. }
                         | PeerError::Closed { .. }
+                        | PeerError::Misdirected(_)
                         | PeerError::Silent { .. }
                 )
         )
@@ -252,7 +253,7 @@ async fn run(replica: Rc<MetadataReplica>) {
         let outcome = follower.round().await;
         match &outcome {
             Err(FollowError::Peer(error)) => follower.connection_lost(error).await,
-            Err(FollowError::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
+            Err(FollowError::NoLeader { .. }) => follower.not_led().await,
             Err(FollowError::OtherHistory { .. }) => follower.replica.reject_leader().await,
             _ => {}
         }
@@ -293,7 +294,8 @@ async fn run(replica: Rc<MetadataReplica>) {
             Either::Right(_) => true,
         };
         // Back off further only after trying every controller: the next may be the new leader.
-        let has_tried_all = follower.fallbacks.is_multiple_of(replica.controllers().len().max(1));
+        let has_tried_all =
+            follower.fallbacks.is_multiple_of(replica.fallback_addresses().len().max(1));
         if !follower.doubts {
             backoff.reset();
         } else if has_tried_all {
@@ -393,11 +395,11 @@ struct Follower {
 impl Follower {
     /// Sends one Fetch request, and handles its response.
     async fn round(&mut self) -> Result<Round, FollowError> {
-        let endpoint = self.target().ok_or(FollowError::Nobody)?;
+        let target = self.target().ok_or(FollowError::Nobody)?;
         let replica = Rc::clone(&self.replica);
         // A hung node accepts connections but never responds, so stop if the leader changes.
         let known = replica.quorum.borrow().known();
-        let Some(channel) = replica.unless_moved(known, self.channel_to(&endpoint)).await else {
+        let Some(channel) = replica.unless_moved(known, self.channel_to(&target)).await else {
             return Ok(Round::News);
         };
         let channel = channel?;
@@ -462,7 +464,8 @@ impl Follower {
         let (Some(leader), Some(endpoint)) = (known.leader, replica.active_controller()) else {
             return;
         };
-        if self.doubts || *error.endpoint() != endpoint {
+        let is_misdirected = matches!(error, PeerError::Misdirected(_));
+        if self.doubts || is_misdirected || *error.endpoint() != endpoint.endpoint {
             return;
         }
         for wait in [Duration::ZERO, BETWEEN_REFUSALS] {
@@ -477,13 +480,17 @@ impl Follower {
 
     /// Handles a controller that reports no leader in this epoch. If that controller was the leader, its
     /// process has restarted too quickly for this node to see a refused connection.
-    async fn not_led_by(&self, endpoint: &Endpoint) {
+    async fn not_led(&self) {
         let known = self.replica.quorum.borrow().known();
         if let Some(leader) = known.leader
-            && self.replica.active_controller().as_ref() == Some(endpoint)
+            && self.channel.as_ref().is_some_and(|it| self.is_to_leader(it))
         {
             self.leader_gone(leader, known.epoch).await;
         }
+    }
+
+    fn is_to_leader(&self, channel: &Channel) -> bool {
+        self.replica.active_controller().is_some_and(|leader| channel.leads_to(&leader))
     }
 
     /// Reports that the leader's process has exited, so that an election may start at once.
@@ -496,31 +503,52 @@ impl Follower {
         }
     }
 
-    fn target(&mut self) -> Option<Endpoint> {
+    fn target(&mut self) -> Option<Peer> {
         if !self.doubts
             && let Some(leader) = self.replica.active_controller()
         {
             return Some(leader);
         }
-        let servers = self.replica.controllers();
+        let servers = self.replica.fallback_addresses();
         let server = servers.get(self.fallbacks % servers.len().max(1)).cloned();
         self.fallbacks += 1;
-        server
+        server.map(|it| self.replica.core.peers.any_node_at(it))
     }
 
-    async fn channel_to(&mut self, endpoint: &Endpoint) -> Result<Rc<Channel>, FollowError> {
+    async fn channel_to(&mut self, target: &Peer) -> Result<Rc<Channel>, FollowError> {
         let known = self.channel.take();
-        let known = known.filter(|known| known.endpoint() == endpoint && !known.is_broken());
+        let known = known.filter(|known| known.leads_to(target) && !known.is_broken());
         let channel = match known {
             Some(known) => known,
             None => {
                 self.compared = None;
                 let timeout = self.replica.core.node.config.controller_quorum_request_timeout_ms;
-                Rc::new(self.peers.open(endpoint, millis(timeout)).await?)
+                let opened = self.peers.open(target, millis(timeout)).await;
+                Rc::new(opened.map_err(|error| self.explain(error))?)
             }
         };
         self.channel = Some(Rc::clone(&channel));
         Ok(channel)
+    }
+
+    /// Decides whether a node of another cluster at a controller's address points to a mistake. It does not if
+    /// this node has metadata, and a name that may be outdated has led there.
+    fn explain(&self, error: PeerError) -> FollowError {
+        match error {
+            PeerError::Misdirected(it)
+                if it.found == Occupant::OtherCluster
+                    && !(it.is_alias && self.replica.end().0 > 0) =>
+            {
+                self.other_cluster(&it.endpoint)
+            }
+            error => error.into(),
+        }
+    }
+
+    fn other_cluster(&self, endpoint: &Endpoint) -> FollowError {
+        self.replica.note_foreign_controller(endpoint);
+        let cluster_id = self.replica.core.node.cluster_id.clone();
+        FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id }
     }
 
     /// Handles a Fetch response. `epoch` is the epoch in which the request was sent, and `own` the batch
@@ -538,11 +566,7 @@ impl Follower {
         let response = frame.read::<FetchResponse<'_>>()?;
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
-            ErrorCode::INCONSISTENT_CLUSTER_ID => {
-                replica.note_foreign_controller(endpoint);
-                let cluster_id = replica.core.node.cluster_id.clone();
-                return Err(FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id });
-            }
+            ErrorCode::INCONSISTENT_CLUSTER_ID => return Err(self.other_cluster(endpoint)),
             code => return Err(rejected(code)),
         }
         let part = response.responses.first().and_then(|topic| topic.partitions.first());
@@ -570,8 +594,7 @@ impl Follower {
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::UNKNOWN_LEADER_EPOCH
             | ErrorCode::NOT_LEADER_OR_FOLLOWER
-                if leader.is_some() && replica.active_controller().as_ref() != Some(endpoint)
-                    || now != epoch =>
+                if leader.is_some() && !self.is_to_leader(channel) || now != epoch =>
             {
                 self.doubts = false;
                 return Ok(Round::News);

@@ -1,45 +1,31 @@
 //! Two clusters at one address. That happens if a node starts with an empty disk while the other
-//! nodes are down, or without `--join`.
+//! nodes are down, or without `--join`. A call for a host that this node does not advertise is no such case:
+//! its sender only has an outdated address.
 
 use std::cell::RefCell;
-use std::time::Duration;
 
-use cold::{BTreeMap, BTreeSet};
+use cold::BTreeSet;
 use engine::ids::BrokerId;
 
-use super::{MetadataReplica, monotonic};
+use super::MetadataReplica;
 use crate::boot_error::BootError;
 use crate::calls::quorum::ForeignRequest;
+use crate::core::log_limit::Incidents;
 use crate::peer::Endpoint;
 
 /// What this node has seen of other clusters.
 #[derive(Default)]
 pub(super) struct Foreign {
-    incidents: RefCell<Incidents>,
+    /// The calls of other clusters. They all count as one incident.
+    calls: Incidents,
     /// The controller addresses that have rejected this node's cluster id in a Fetch.
     controllers: RefCell<BTreeSet<Endpoint>>,
 }
 
-/// When a node of another cluster was last seen at the address of each node of this one.
-#[derive(Default)]
-struct Incidents(BTreeMap<BrokerId, Duration>);
-
-impl Incidents {
-    /// Notes a sighting, and returns whether it begins an incident.
-    fn begins(&mut self, id: BrokerId, now: Duration) -> bool {
-        self.0.retain(|_, seen| now < *seen + INCIDENT_GAP);
-        self.0.insert(id, now).is_none()
-    }
-}
-
 impl MetadataReplica {
-    fn is_new_incident(&self, id: BrokerId) -> bool {
-        self.follower_state.foreign.incidents.borrow_mut().begins(id, monotonic(&self.core))
-    }
-
-    /// Warns, once per incident, that a node of another cluster responds at a node's address.
+    /// Warns, once per incident, that an older node or Kafka's responds for another cluster at a node's address.
     pub(crate) fn warn_of_stray(&self, id: BrokerId, at: &Endpoint) {
-        if self.is_new_incident(id) {
+        if self.core.node.to_controllers.misdirections.begins(at, self.core.rt.now()) {
             logging::warn!(
                 "node {id} is missing, because the node at its address {at} belongs to another \
                  cluster; if it has lost its disk, stop it, empty its log directories, and start \
@@ -52,6 +38,15 @@ impl MetadataReplica {
     /// of that cluster's voter stops, so that clients write no more into a cluster that must go.
     pub(crate) fn note_foreign_request(&self, request: &ForeignRequest) {
         let (node, other) = (&self.core.node, request.cluster_id.escape_debug());
+        if !request.is_for_own_host {
+            if self.is_new_call() {
+                logging::warn!(
+                    "a node of cluster {other} has called this node, and is ignored; it probably \
+                     has an outdated address for one of its own controllers"
+                );
+            }
+            return;
+        }
         let is_lone = self.is_alone()
             && self.committed(|loader| {
                 let image = loader.image();
@@ -68,9 +63,14 @@ impl MetadataReplica {
         // A wrong address in another node's settings comes without a directory, and stops nothing.
         if is_lone && request.names_directory && node.config.is_joinable() {
             self.stop_node(BootError::Mismatch(what));
-        } else if self.is_new_incident(node.id) {
+        } else if self.is_new_call() {
             logging::warn!("{what}");
         }
+    }
+
+    fn is_new_call(&self) -> bool {
+        let any = Endpoint { host: String::new(), port: 0 };
+        self.follower_state.foreign.calls.begins(&any, self.core.rt.now())
     }
 
     /// Notes that the controller at this address has rejected this node's cluster id.
@@ -88,21 +88,5 @@ impl MetadataReplica {
         let may_be_needed = self.end().0 > 0 || self.is_voter();
         self.core.node.config.is_joinable() && known.len() > 1
             || may_be_needed && known.iter().any(|it| !foreign.borrow().contains(it))
-    }
-}
-
-/// Sightings that are further apart belong to two incidents.
-const INCIDENT_GAP: Duration = Duration::from_secs(60);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_incident_is_logged_once_however_long_it_lasts() {
-        let mut incidents = Incidents::default();
-        let mut begins = |id, seconds| incidents.begins(BrokerId(id), Duration::from_secs(seconds));
-        assert_eq!((0..600).filter(|second| begins(1, *second)).count(), 1);
-        assert!(begins(2, 600) && begins(1, 700));
     }
 }

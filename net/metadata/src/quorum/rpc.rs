@@ -15,13 +15,13 @@ use wire::msg::vote::{self, VoteRequest};
 
 use super::MetadataReplica;
 use crate::core::node::Node;
-use crate::peer::{Endpoint, PeerError, Peers};
+use crate::peer::{Peer, PeerError, Peers};
 
 impl MetadataReplica {
     /// Sends a request to another voter; its response arrives as an event. The quorum's state
     /// machine decides when to retry.
     pub(super) fn send(self: &Rc<Self>, to: BrokerId, request: Request) {
-        let Some(endpoint) = self.address_of(to) else {
+        let Some(endpoint) = self.peer(to) else {
             logging::warn!(
                 controller = to.0,
                 "cannot send a request to a voter, because its address is unknown"
@@ -47,16 +47,22 @@ impl MetadataReplica {
                         replica.search(voter, &request).await;
                     }
                 }
-                Ok(Err(ErrorCode::INCONSISTENT_CLUSTER_ID)) => replica.warn_of_stray(to, &endpoint),
+                Ok(Err(ErrorCode::INCONSISTENT_CLUSTER_ID)) => {
+                    replica.warn_of_stray(to, &endpoint.endpoint)
+                }
                 // It is starting or stopping.
                 Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE)) => {}
                 Ok(Err(code)) => {
                     logging::warn!(%endpoint, "a voter rejected a quorum request: {}", code.name())
                 }
                 Err(error) => {
-                    // It may be back at its stored address.
-                    replica.follower_state.moved.borrow_mut().remove(&to);
-                    logging::debug!(controller = to.0, "a voter did not respond: {error}")
+                    replica.note_absent(to, &endpoint.endpoint);
+                    logging::debug!(controller = to.0, "a voter did not respond: {error}");
+                    // A voter that has just stopped is no reason to search: its successor is elected at once.
+                    if matches!(error, PeerError::Misdirected(_)) || !replica.has_heard_lately() {
+                        replica.search(voter, &request).await;
+                    }
+                    voter.notify_occupant(&error, &request).await;
                 }
             }
             replica.sending.count.update(|count| count - 1);
@@ -65,21 +71,23 @@ impl MetadataReplica {
         self.core.rt.spawn("voter", sending).detach();
     }
 
-    /// Searches for a voter at whose address another replica has responded, by repeating a pre-vote at the
-    /// other addresses. That changes nothing on a node that it is not meant for.
+    /// Searches for a voter that does not respond at its address, by repeating a pre-vote at the other
+    /// addresses. That changes nothing on a node that it is not meant for.
     async fn search(self: &Rc<Self>, voter: Voter<'_>, request: &Request) {
         if !matches!(request, Request::Vote(vote) if vote.pre_vote) || self.leader().is_some() {
             return;
         }
         let others = self.possible_addresses();
-        let probes = others.iter().filter(|it| *it != voter.endpoint).map(async |endpoint| {
-            let response = Voter { endpoint, ..voter }.call(request).await.ok()?.ok()?;
-            if response.fault.is_none() {
-                self.note_moved(voter.id, endpoint.clone());
-                self.note(Event::Responded { from: voter.id, response }).await;
-            }
-            Some(())
-        });
+        let probes =
+            others.iter().filter(|it| **it != voter.endpoint.endpoint).map(async |endpoint| {
+                let any = self.core.peers.any_node_at(endpoint.clone());
+                let response = Voter { endpoint: &any, ..voter }.call(request).await.ok()?.ok()?;
+                if response.fault.is_none() {
+                    self.note_moved(voter.id, endpoint.clone());
+                    self.note(Event::Responded { from: voter.id, response }).await;
+                }
+                Some(())
+            });
         join_all(probes).await;
     }
 
@@ -92,8 +100,12 @@ impl MetadataReplica {
         let replica = Rc::clone(self);
         let inviting = async move {
             let (peers, node) = (&replica.core.peers.controllers, &replica.core.node);
-            let absent = Voter { peers, endpoint: &endpoint, node, id };
-            drop(absent.begin_epoch(node.id, epoch, None).await);
+            let endpoint = &replica.core.peers.node_at(id, endpoint);
+            let absent = Voter { peers, endpoint, node, id };
+            let request = Request::BeginEpoch { leader: node.id, epoch, receiver: None };
+            if let Err(error) = absent.call(&request).await {
+                absent.notify_occupant(&error, &request).await;
+            }
         };
         self.core.rt.spawn("invitation", inviting).detach();
     }
@@ -115,12 +127,24 @@ type Outcome = Result<Response, ErrorCode>;
 #[derive(Clone, Copy)]
 struct Voter<'a> {
     peers: &'a Peers,
-    endpoint: &'a Endpoint,
+    endpoint: &'a Peer,
     node: &'a Node,
     id: BrokerId,
 }
 
 impl Voter<'_> {
+    /// Repeats a request for the node that advertises this voter's address in its place. It may be the voter's
+    /// machine with a new disk, which learns only in this way that it has begun a second cluster or history. The
+    /// request names its cluster and its voter, so it changes nothing else, and the response is ignored.
+    async fn notify_occupant(self, error: &PeerError, request: &Request) {
+        if matches!(error, PeerError::Misdirected(it) if !it.is_alias)
+            && !matches!(request, Request::EndEpoch { .. })
+        {
+            let occupant = Peer::anyone(self.endpoint.endpoint.clone());
+            drop(Voter { endpoint: &occupant, ..self }.call(request).await);
+        }
+    }
+
     async fn call(self, request: &Request) -> Result<Outcome, PeerError> {
         match request {
             Request::Vote(vote_request) => self.vote(vote_request).await,

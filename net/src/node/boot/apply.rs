@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a join address ─ lists ─▶ controllers ─▶ the active one connects back, and gives the id
-//! a leader that calls this node's port ───▶
+//! without join addresses: a leader that calls this node's advertised host ───▶
 //! neither: perhaps a new cluster, see `founding`
 //! ```
 
@@ -22,13 +22,14 @@ use wire::client::ClientError;
 use wire::error_code::ErrorCode;
 
 use super::BootError;
+use super::aliases::Aliases;
 use super::callers::{Caller, Port};
-use super::founding::{self, Founder, Progress};
+use super::founding::{Founder, Progress};
 use super::listeners::{certificates, outgoing};
 use crate::calls::Failure;
 use crate::controller::member::{self, Welcome};
 use crate::core::deadlines::millis;
-use crate::peer::{Endpoint, PeerError, Peers};
+use crate::peer::{EMPTY, Endpoint, Peer, PeerError, Peers};
 
 /// What a node needs to contact a cluster before it has an id.
 pub(super) struct Application<'a> {
@@ -37,6 +38,7 @@ pub(super) struct Application<'a> {
     own: Applicant,
     brokers: Peers,
     controllers: Peers,
+    aliases: Aliases,
 }
 
 /// Why an attempt has failed, from the least to the most telling.
@@ -44,7 +46,7 @@ pub(super) struct Application<'a> {
 pub(super) enum Setback {
     /// No node has responded.
     Nobody(String),
-    /// A cluster exists, and may admit this node later.
+    /// Something has responded, and the cause may pass.
     Later(String),
     Never(BootError),
 }
@@ -71,7 +73,7 @@ pub(super) async fn run(
     let (name, security) = (&own.name, own.security);
     let certificates = certificates(rt, config, name).await?;
     let has_logins = security.is_sasl() || config.to_controllers().login.is_some();
-    let port = Port { rt, listener, name, security, certificates, has_logins, founder };
+    let port = Port { rt, listener, name, config, security, certificates, has_logins, founder };
     match select(applying, pin!(port.listen(&caller))).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => match never {},
@@ -92,6 +94,7 @@ impl<'a> Application<'a> {
             own: Applicant { id, is_new: true, ..member::applicant(config) },
             brokers: Peers::new(rt, CLIENT_ID, &to_brokers),
             controllers: Peers::new(rt, CLIENT_ID, &to_controllers),
+            aliases: Aliases::new(config),
         })
     }
 
@@ -112,15 +115,13 @@ impl<'a> Application<'a> {
             let heard = caller.borrow().clone().filter(|_| self.config.odradek_cluster);
             let setback = match self.attempt(founder, heard).await {
                 Ok(config) => return Ok(config),
+                Err(Setback::Never(error)) => return Err(error),
                 Err(setback) => setback,
             };
-            if !matches!(setback, Setback::Nobody(_)) {
-                founder.state.borrow_mut().withdraw();
-            }
             match founder.advance().await {
                 Progress::Joins => waiting.after(setback).await?,
                 Progress::Listens => self.rt.sleep(AGAIN).await,
-                Progress::Waits(why) => waiting.after(Setback::Nobody(why)).await?,
+                Progress::Waits(why) => waiting.after(setback.after(why)).await?,
                 Progress::Begins => {
                     logging::info!("beginning a new cluster; other nodes join it with --join");
                     return Ok(self.config.clone());
@@ -130,14 +131,16 @@ impl<'a> Application<'a> {
     }
 
     async fn attempt(&self, founder: &Founder, caller: Option<Caller>) -> Result<Config, Setback> {
-        if let Some(Caller { leader: Some(leader), .. }) = &caller {
-            return self.apply_at(leader, std::slice::from_ref(leader)).await;
+        if let Some(Caller { leader: Some(leader), cluster_id: Some(cluster_id), .. }) = &caller
+            && self.config.odradek_join.is_empty()
+        {
+            return self.apply_at(leader, cluster_id, std::slice::from_ref(leader)).await;
         }
         match (self.look_up().await, caller) {
             (Ok((via, welcome)), _) => {
                 founder.state.borrow_mut().note_cluster();
                 welcome.outcome.map_err(|failure| self.rejected(&via, &failure))?;
-                self.apply_at(&via, &self.others(welcome.controllers)).await
+                self.apply_at(&via, &welcome.cluster_id, &self.others(welcome.controllers)).await
             }
             (Err(Setback::Nobody(_)), Some(caller)) => Err(Setback::Later(expected_by(&caller))),
             (Err(setback), _) => Err(setback),
@@ -147,7 +150,14 @@ impl<'a> Application<'a> {
     /// The first response of a join address that names its cluster.
     pub(super) async fn look_up(&self) -> Result<(Endpoint, Welcome), Setback> {
         let send_request = |via: Endpoint| async move {
-            match member::send(&self.brokers, &via, None, &Applicant::default()).await {
+            let anyone = Peer::anyone(via.clone());
+            let sent = member::send(&self.brokers, &anyone, None, &Applicant::default()).await;
+            if let Ok(Some(welcome)) = &sent
+                && let Some(why) = self.doubt(&via, welcome)
+            {
+                return Err(Setback::Later(why));
+            }
+            match sent {
                 Ok(Some(Welcome { cluster_id, outcome: Err(failure), .. }))
                     if cluster_id.is_empty() =>
                 {
@@ -174,14 +184,29 @@ impl<'a> Application<'a> {
         Err(most_telling.unwrap_or(Setback::Nobody("no join address is given".to_owned())))
     }
 
-    /// Applies at each of the controllers that `via` has listed, until the active one responds.
-    async fn apply_at(&self, via: &Endpoint, controllers: &[Endpoint]) -> Result<Config, Setback> {
+    /// Why a response does not count yet, if its join address may have led into the wrong cluster.
+    fn doubt(&self, via: &Endpoint, welcome: &Welcome) -> Option<String> {
+        let is_known = self.config.cluster_id.as_deref() == Some(&*welcome.cluster_id);
+        (welcome.is_alias && !is_known).then(|| self.aliases.doubt(via, self.rt.now()))?
+    }
+
+    /// Applies at each of the controllers that `via` has listed for its cluster, until the active one responds.
+    async fn apply_at(
+        &self,
+        via: &Endpoint,
+        cluster_id: &str,
+        controllers: &[Endpoint],
+    ) -> Result<Config, Setback> {
+        if self.config.cluster_id.as_deref().is_some_and(|own| own != cluster_id) {
+            return Err(self.rejected(via, &Failure::bare(ErrorCode::INCONSISTENT_CLUSTER_ID)));
+        }
         self.check_loopback(via, controllers)
             .map_err(|why| Setback::Never(BootError::Join(why)))?;
         let mut why = format!("the cluster of {via} has no active controller");
         for at in controllers {
-            let cluster_id = self.config.cluster_id.as_deref();
-            let welcome = match member::send(&self.controllers, at, cluster_id, &self.own).await {
+            let peer = Peer::any_of(cluster_id, at.clone());
+            let sent = member::send(&self.controllers, &peer, Some(cluster_id), &self.own).await;
+            let welcome = match sent {
                 Ok(Some(welcome)) => welcome,
                 Ok(None) => {
                     why = format!("the controller at {at} is too old to give ids; upgrade it");
@@ -198,8 +223,9 @@ impl<'a> Application<'a> {
                     let others = self.others(welcome.controllers);
                     return Ok(self.config.as_member(id.0, &welcome.cluster_id, &others));
                 }
-                Err(failure)
-                    if matches!(failure.code, ErrorCode::NOT_CONTROLLER | founding::EMPTY) => {}
+                Err(failure) if matches!(failure.code, ErrorCode::NOT_CONTROLLER | EMPTY) => {}
+                // An older node of another cluster has this controller's address.
+                Err(failure) if failure.code == ErrorCode::INCONSISTENT_CLUSTER_ID => {}
                 Err(failure) => return Err(self.rejected(at, &failure)),
             }
         }
@@ -247,7 +273,7 @@ impl<'a> Application<'a> {
                 "{by} denies the request; add the user that this node logs in as to super.users \
                  on every node. That node's log names the user"
             ))),
-            founding::EMPTY => Setback::Nobody(format!(
+            EMPTY => Setback::Nobody(format!(
                 "{by} is the controller port of an empty node; --join needs the address at which \
                  clients reach a running node"
             )),
@@ -257,6 +283,14 @@ impl<'a> Application<'a> {
 }
 
 impl Setback {
+    /// Puts the reason why no cluster is begun before this one, which is kept only if something has responded.
+    fn after(self, why: String) -> Self {
+        match self {
+            Self::Later(own) => Self::Later(format!("{why}. Also, {own}")),
+            _ => Self::Nobody(why),
+        }
+    }
+
     /// With the text, so that the same setbacks in another order give the same log line.
     fn rank(&self) -> (u8, &str) {
         match self {
@@ -306,7 +340,8 @@ fn no_response(error: &PeerError) -> Setback {
         // It names its own cause, such as a wrong password or a KDC that is down.
         PeerError::Stranger { .. } => Setback::Later(error.to_string()),
         _ => Setback::Later(format!(
-            "{error}; if that node needs TLS or a login, give this one the same security settings, \
+            "{error}; a proxy does that until the node behind it serves. If that node needs TLS or a \
+             login, give this one the same security settings, \
              with its own certificate or Kerberos keytab (if `odradek secure` set up the cluster, \
              `odradek secure node` writes them)"
         )),
@@ -318,8 +353,8 @@ fn expected_by(Caller { from, cluster_id, .. }: &Caller) -> String {
     match cluster_id {
         Some(id) => format!(
             "the node at {from} expects a controller of cluster {} here, so no second cluster is \
-             begun; start a majority of its voters, or if they are lost, run `odradek quorum \
-             recover` on another node",
+             begun; start a majority of its voters, and name one of them in --join. If they are \
+             lost, run `odradek quorum recover` on another node",
             id.escape_debug()
         ),
         None => format!(

@@ -4,6 +4,10 @@
 //! A leader sends BeginQuorumEpoch to every silent member, voters without a leader send Vote, and
 //! observers send Fetch. Each of them names its cluster, and none gets a response. Only
 //! JoinCluster gets one, which says that this node is [empty](super::founding).
+//!
+//! A call for a host that this node does not advertise is rejected and counts for nothing, because its sender only
+//! has an outdated address. Kafka's nodes and older ones do not say which host they have called. Their calls keep
+//! this node from beginning a cluster, but it does not follow them.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -12,6 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
 use config::listener::ListenerSecurity;
 use engine::rt::{Listener, Rt, Stream};
 use futures_util::StreamExt;
@@ -20,7 +25,7 @@ use futures_util::stream;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::header::RequestHeader;
-use wire::msg::api_versions::{ApiVersion, ApiVersionsResponse};
+use wire::msg::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use wire::msg::begin_quorum_epoch::BeginQuorumEpochRequest;
 use wire::msg::fetch::FetchRequest;
 use wire::msg::join_cluster::{ControllerAddress, JoinClusterRequest, JoinClusterResponse};
@@ -28,17 +33,17 @@ use wire::msg::vote::VoteRequest;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
-use super::founding::{EMPTY, Founder};
+use super::founding::Founder;
 use crate::conn::socket::{Secured, Socket, TlsBuffer};
 use crate::core::certificates::Certificates;
-use crate::peer::Endpoint;
+use crate::peer::{EMPTY, Endpoint};
 
 /// What a caller has shown of its cluster. On a port with logins that is only its own address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Caller {
     pub(super) from: std::net::IpAddr,
     pub(super) cluster_id: Option<String>,
-    /// The active controller, if that was the caller.
+    /// The active controller, if that was the caller, and has called this node by its advertised host.
     pub(super) leader: Option<Endpoint>,
 }
 
@@ -47,6 +52,7 @@ pub(super) struct Port<'a> {
     pub(super) rt: &'a Rt,
     pub(super) listener: &'a Listener,
     pub(super) name: &'a str,
+    pub(super) config: &'a Config,
     pub(super) security: ListenerSecurity,
     pub(super) certificates: Option<Arc<Certificates>>,
     /// Whether this port demands a login, or this node logs in at controllers. No caller has logged in
@@ -95,6 +101,7 @@ impl Port<'_> {
                 Socket::Tls(Rc::new(secured.ok()?))
             }
         };
+        let mut is_own_host = None;
         loop {
             let mut length = [0; 4];
             receive(&socket, &mut length).await?;
@@ -103,22 +110,40 @@ impl Port<'_> {
             receive(&socket, &mut frame).await?;
             let mut cur = Cursor::new(&frame);
             let header = RequestHeader::decode(&mut cur).ok()?;
+            if header.api == ApiKey::ApiVersions && header.api.supports(header.api_version) {
+                let request = ApiVersionsRequest::decode(&mut cur, header.api_version).ok()?;
+                is_own_host = request.called_host.map(|host| self.advertises(host));
+                if is_own_host == Some(false) && request.expected_cluster_id.is_some() {
+                    let (error_code, has_other_host) = (EMPTY.into(), true);
+                    let rejection =
+                        ApiVersionsResponse { error_code, has_other_host, ..Default::default() };
+                    socket.send(&framed(&header, &rejection)?).await.ok()?;
+                    return None;
+                }
+            }
             // It would name its cluster only after a login, which this port cannot check yet.
             if self.has_logins && header.client_id.is_some_and(is_of_a_node) {
-                return Some(Caller { from, cluster_id: None, leader: None });
+                let caller = Caller { from, cluster_id: None, leader: None };
+                return (is_own_host != Some(false)).then_some(caller);
             }
             let response = match header.api {
                 api if !api.supports(header.api_version) => return None,
-                ApiKey::ApiVersions => framed(&header, &versions()),
+                ApiKey::ApiVersions => framed(&header, &versions(is_own_host == Some(false))),
                 ApiKey::JoinCluster => self.respond_as_empty(&header, &mut cur),
-                _ if self.has_logins => return None,
+                _ if self.has_logins || is_own_host == Some(false) => return None,
                 _ => {
                     let (cluster_id, leader) = self.cluster_of(&header, &mut cur)?;
+                    let leader = leader.filter(|_| is_own_host == Some(true));
                     return Some(Caller { from, cluster_id: Some(cluster_id), leader });
                 }
             };
             socket.send(&response?).await.ok()?;
         }
+    }
+
+    fn advertises(&self, host: &str) -> bool {
+        let mut own = self.config.controller_advertised().iter().chain(self.config.advertised());
+        own.any(|it| it.host.eq_ignore_ascii_case(host))
     }
 
     /// The response to JoinCluster. This node's claim stands in place of the controllers.
@@ -169,7 +194,7 @@ fn is_of_a_node(client_id: &str) -> bool {
 }
 
 /// The response to ApiVersions, which offers JoinCluster and the requests that name a cluster.
-fn versions() -> ApiVersionsResponse<'static> {
+fn versions(has_other_host: bool) -> ApiVersionsResponse<'static> {
     let offered = [ApiKey::Fetch, ApiKey::ApiVersions, ApiKey::Vote, ApiKey::BeginQuorumEpoch];
     let api_keys = offered.into_iter().map(|key| ApiVersion {
         api_key: key.key(),
@@ -177,7 +202,12 @@ fn versions() -> ApiVersionsResponse<'static> {
         max_version: *key.advertised().end(),
     });
     let capabilities = ApiKey::JoinCluster.capability().into_iter().collect();
-    ApiVersionsResponse { api_keys: api_keys.collect(), capabilities, ..Default::default() }
+    ApiVersionsResponse {
+        api_keys: api_keys.collect(),
+        capabilities,
+        has_other_host,
+        ..Default::default()
+    }
 }
 
 fn framed<'a>(header: &RequestHeader<'_>, response: &impl Message<'a>) -> Option<Vec<u8>> {

@@ -16,7 +16,7 @@ use crate::boot_error::BootError;
 use crate::core::certificates::Outgoing;
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
-use crate::peer::{Endpoint, Peers};
+use crate::peer::{Endpoint, Peer, Peers};
 use crate::quorum::NO_FIRST_VOTERS;
 
 /// Requests the cluster id from any of the configured controllers. A voter tries only briefly,
@@ -71,15 +71,16 @@ pub(super) async fn reject_running_cluster(
     way: &Arc<Outgoing>,
     cluster_id: Option<&str>,
 ) -> Result<(), BootError> {
-    if config.is_only_controller() {
+    let Some(cluster_id) = cluster_id.filter(|_| !config.is_only_controller()) else {
         return Ok(());
-    }
+    };
     let peers = Peers::new(rt, config.node_id.to_string(), way);
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
     let probes = config.bootstrap_servers().iter().map(async |server| {
-        let frame = peers.call(server, &request, TIMEOUT).await.ok()?;
+        let peer = Peer::any_of(cluster_id, server.clone());
+        let frame = peers.call(&peer, &request, TIMEOUT).await.ok()?;
         let response = frame.read::<DescribeClusterResponse<'_>>().ok()?;
-        (response.controller_id >= 0 && Some(response.cluster_id) == cluster_id).then_some(server)
+        (response.controller_id >= 0 && response.cluster_id == cluster_id).then_some(server)
     });
     join_all(probes).await.into_iter().flatten().next().map_or(Ok(()), |server| {
         Err(BootError::Mismatch(format!(
@@ -121,9 +122,10 @@ async fn active_controller(peers: &Peers, server: &Endpoint, cluster_id: &str) -
             [FetchPartition { current_leader_epoch, last_fetched_epoch: 0, ..Default::default() }];
         let topic =
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
+        let peer = Peer::any_of(cluster_id, at.clone());
         let (cluster_id, topics) = (Some(cluster_id), vec![topic].into());
         let request = FetchRequest { cluster_id, max_bytes: 1, topics, ..Default::default() };
-        let frame = peers.call(&at, &request, TIMEOUT).await.ok()?;
+        let frame = peers.call(&peer, &request, TIMEOUT).await.ok()?;
         let response = frame.read::<FetchResponse<'_>>().ok()?;
         let part = response.responses.first()?.partitions.first()?;
         if ErrorCode(part.error_code) == ErrorCode::NONE {
@@ -149,7 +151,8 @@ fn remedy(config: &Config) -> String {
 
 async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, String> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let frame = peers.call(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
+    let peer = Peer::anyone(server.clone());
+    let frame = peers.call(&peer, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
     let response =
         frame.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
     match ErrorCode(response.error_code) {

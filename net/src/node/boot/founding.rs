@@ -10,22 +10,20 @@ use config::client::ClientSecurity;
 use config::listener::parse_server;
 use engine::rt::Rt;
 use replication::quorum::founding::{Founding, Response, Step, yields_to};
-use wire::error_code::ErrorCode;
 use wire::msg::join_cluster::JoinClusterRequest;
 
 use super::BootError;
+use super::aliases::Aliases;
 use super::listeners::outgoing;
 use crate::controller::member::{self, Welcome};
 use crate::core::deadlines::millis;
-use crate::peer::{Endpoint, Peers};
-
-/// The error code with which an empty node responds to JoinCluster. No other node uses it there.
-pub(super) const EMPTY: ErrorCode = ErrorCode::BROKER_ID_NOT_REGISTERED;
+use crate::peer::{EMPTY, Endpoint, Peer, Peers};
 
 /// An empty node's part in beginning a cluster.
 pub(super) struct Founder {
     rt: Rt,
     peers: Peers,
+    aliases: Aliases,
     pub(super) state: RefCell<Founding>,
 }
 
@@ -51,7 +49,12 @@ impl Founder {
             logging::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
         }
         let state = Founding::new(own, config.join_addresses(), now(rt) + millis(listen_ms));
-        Ok(Self { rt: rt.clone(), peers, state: RefCell::new(state) })
+        Ok(Self {
+            rt: rt.clone(),
+            peers,
+            aliases: Aliases::new(config),
+            state: RefCell::new(state),
+        })
     }
 
     /// Takes all steps that are possible now.
@@ -77,7 +80,13 @@ impl Founder {
 
     async fn send(&self, via: &Endpoint, request: &JoinClusterRequest<'_>) -> Response {
         let port = Endpoint { host: via.host.clone(), port: via.port.saturating_add(1) };
-        match member::send_request(&self.peers, &port, request).await {
+        let sent = member::send_request(&self.peers, &Peer::anyone(port), request).await;
+        if matches!(&sent, Ok(Some(welcome)) if welcome.is_alias)
+            && let Some(why) = self.aliases.doubt(via, self.rt.now())
+        {
+            return Response::Unknown(why);
+        }
+        match sent {
             Ok(Some(Welcome { outcome: Err(failure), controllers, .. }))
                 if failure.code == EMPTY =>
             {

@@ -11,6 +11,7 @@
 //! detected before the disk is changed, and reported with its remedy.
 
 mod acls;
+mod aliases;
 mod apply;
 mod arrive;
 mod callers;

@@ -22,6 +22,12 @@ wire! {
         cluster_id: Option<&'a str> [5.., ignorable] = None,
         /// The node that the client expects; −1 if it does not know.
         node_id: i32 [5.., ignorable] = -1,
+        /// An Odradek extension: the cluster that a node expects. Controller listeners compare it too.
+        expected_cluster_id: Option<&'a str> [3.., tag 1000, ignorable] = None,
+        /// An Odradek extension: the node of that cluster; −1 for any.
+        expected_node_id: i32 [3.., tag 1001, ignorable] = -1,
+        /// An Odradek extension: the host that a node has connected to, before it was resolved.
+        called_host: Option<&'a str> [3.., tag 1002, ignorable] = None,
     }
 
     /// APIs, their versions, and feature levels.
@@ -38,6 +44,10 @@ wire! {
         zk_migration_ready: bool [3.., tag 3, ignorable],
         /// An Odradek extension: what this node can do beyond Kafka's protocol.
         capabilities: List<'a, &'a str> [3.., tag 1000, ignorable],
+        /// An Odradek extension: this node's id, if `expected_cluster_id` is its cluster.
+        node_id: i32 [3.., tag 1001, ignorable] = -1,
+        /// An Odradek extension: whether `called_host` is one that this node does not advertise.
+        has_other_host: bool [3.., tag 1002, ignorable],
     }
 
     /// An API and its versions.

@@ -127,7 +127,8 @@ async fn send_request<'q, Q: Message<'q>>(
         logging::debug!(broker = broker.0, "the broker has no inter-broker listener");
         return None;
     };
-    let frame = peers.call(&endpoint, message, timeout).await;
+    let sending = peers.call(&endpoint, message, timeout);
+    let frame = core.broker.peers.unless_replaced(broker, sending).await?;
     frame.inspect_err(log_failure).ok()
 }
 

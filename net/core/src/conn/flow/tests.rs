@@ -137,6 +137,7 @@ async fn serve(core: Rc<ConnCore>, addr: SocketAddr, jobs: Vec<Job>) {
         origin: crate::calls::connections::Origin::Direct,
         login: None,
         software: None,
+        has_called_own_host: false,
         slot: ConnectionSlot { listener: 0, ip: peer.ip() },
         moves: 0,
         broker: None,

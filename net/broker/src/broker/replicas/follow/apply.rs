@@ -163,11 +163,6 @@ impl FetcherTask {
         now: Instant,
     ) {
         let outcome = applied.as_ref().map_or_else(Failed::outcome, |outcome| *outcome);
-        if matches!(outcome, FetchOutcome::MetadataDiffers) {
-            self.was_rejected.set(true);
-        } else if applied.is_ok() {
-            self.was_served.set(true);
-        }
         if self.handle(now, Event::Applied { key, outcome, sent_at }).warn
             && let Err(reason) = applied
             && let Some((Log(partition), _)) = self.state.borrow().log(key)

@@ -23,7 +23,7 @@ use super::request::fetch_request;
 use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
-use crate::peer::{Channel, ChannelOptions, PeerResponse};
+use crate::peer::{Channel, ChannelOptions, PeerError, PeerResponse};
 
 /// The I/O that belongs to one connection to the leader.
 struct LeaderConnection {
@@ -88,14 +88,9 @@ impl FetcherTask {
     async fn connect_and_fetch(&self, core: &Rc<BrokerCore>) -> Result<(), FetchError> {
         let mut connection =
             LeaderConnection { channel: self.connect(core).await?, syncs: FuturesUnordered::new() };
-        let (_fetching, connected_at) = (Fetching::begin(&core.node), core.rt.now());
-        self.handle(connected_at, Event::Connected);
-        self.was_served.set(false);
-        loop {
-            if self.was_rejected.take() && self.may_be_misdirected(core, &connection, connected_at)
-            {
-                break;
-            }
+        let _fetching = Fetching::begin(&core.node);
+        self.handle(core.rt.now(), Event::Connected);
+        while !core.peers.is_outdated(&connection.channel) {
             match self.next_action(core, &connection)? {
                 Action::Disconnect => break,
                 Action::ResetOutOfRange(logs) => {
@@ -121,20 +116,6 @@ impl FetcherTask {
         Ok(())
     }
 
-    /// Whether the connection may lead to another broker, which would reject every Fetch and never close it.
-    /// A host name can move without a change of the metadata, so an equal endpoint proves nothing.
-    fn may_be_misdirected(
-        &self,
-        core: &BrokerCore,
-        connection: &LeaderConnection,
-        connected_at: Instant,
-    ) -> bool {
-        let endpoint = core.peers.broker_endpoint(self.leader);
-        let is_unserved =
-            !self.was_served.get() && core.rt.now().since(connected_at) >= UNSERVED_MAX;
-        is_unserved || endpoint.as_ref() != Some(connection.channel.endpoint())
-    }
-
     async fn connect(&self, core: &BrokerCore) -> Result<Channel, FetchError> {
         let config = &core.node.config;
         let endpoint = core
@@ -148,7 +129,9 @@ impl FetcherTask {
             pool: core.followed.frames.clone(),
             way: Arc::clone(&core.node.to_brokers),
         };
-        Ok(Channel::open(&core.rt, &endpoint, &options, CONNECT_TIMEOUT).await?)
+        let opening = Channel::open(&core.rt, &endpoint, &options, CONNECT_TIMEOUT);
+        let opened = core.peers.unless_replaced(self.leader, opening).await;
+        Ok(opened.ok_or_else(|| PeerError::Silent { endpoint: endpoint.endpoint.clone() })??)
     }
 
     fn next_action(
@@ -215,5 +198,3 @@ impl FetcherTask {
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a new connection may get only rejections. A new leader learns of its role much sooner.
-const UNSERVED_MAX: Duration = Duration::from_secs(5);

@@ -25,7 +25,7 @@ mod logs;
 mod memory;
 mod request;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use cold::BTreeMap;
@@ -77,10 +77,6 @@ struct FetcherTask {
     state: RefCell<Fetcher<Log>>,
     /// Signals that the set of partitions has changed.
     changed: Signal,
-    /// Whether a partition was served on the present connection, which then has reached the leader.
-    was_served: Cell<bool>,
-    /// Whether the last response has rejected a partition as a broker would that does not lead it.
-    was_rejected: Cell<bool>,
 }
 
 impl Followed {
@@ -143,9 +139,7 @@ impl FetcherTask {
             backoff_max: millis(config.replica_fetch_backoff_ms),
         }));
         let changed = Signal::default();
-        let (was_served, was_rejected) = (Cell::new(false), Cell::new(false));
-        let fetcher =
-            Rc::new(Self { leader, is_in_sync, state, changed, was_served, was_rejected });
+        let fetcher = Rc::new(Self { leader, is_in_sync, state, changed });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.run(core).await }).detach();
