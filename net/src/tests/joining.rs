@@ -22,6 +22,7 @@ use crate::node::boot::{self, BootError, ExitCode};
 use crate::testing::Client;
 
 mod defaults;
+mod histories;
 mod slips;
 
 thread_local! {

@@ -28,5 +28,10 @@ impl Controller {
     }
 }
 
+/// Whether the quorum was recovered after a partition had the epoch `earlier`.
+pub(super) fn was_recovered_since(partition: &Partition, earlier: LeaderEpoch) -> bool {
+    partition.leader_epoch.0.saturating_sub(earlier.0) >= LOST_EPOCHS / 2
+}
+
 /// More changes of one partition than a recovery loses.
 const LOST_EPOCHS: i32 = 100_000;

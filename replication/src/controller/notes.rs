@@ -20,6 +20,9 @@ pub enum Note {
     MinIsrChosen,
     /// The number of recoveries of the quorum that a controller has [handled](Controller::note_recoveries).
     Recoveries,
+    /// The offset at which a replica was last elected that may have records of another history. When it changes,
+    /// brokers compare their replicas outside the ISR with the leaders.
+    UnprovenLeader,
     /// The node was started with `--cluster` or `--join`. The value is its controller
     /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
@@ -65,7 +68,7 @@ impl Note {
     #[must_use]
     pub fn node(self) -> Option<BrokerId> {
         match self {
-            Self::Joinable | Self::MinIsrChosen | Self::Recoveries => None,
+            Self::Joinable | Self::MinIsrChosen | Self::Recoveries | Self::UnprovenLeader => None,
             Self::Member(id)
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
@@ -94,6 +97,7 @@ impl Note {
             Self::Joinable => "odradek.joinable".to_owned(),
             Self::MinIsrChosen => "odradek.min.isr.chosen".to_owned(),
             Self::Recoveries => "odradek.recoveries".to_owned(),
+            Self::UnprovenLeader => "odradek.unproven.leader".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
@@ -117,7 +121,7 @@ impl Note {
         ];
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
         of_node
-            .chain([Self::Joinable, Self::MinIsrChosen, Self::Recoveries])
+            .chain([Self::Joinable, Self::MinIsrChosen, Self::Recoveries, Self::UnprovenLeader])
             .find(|note| note.key() == key)
     }
 }

@@ -9,15 +9,20 @@
 //! Only candidates count: another replica may have a higher last epoch and still lack committed
 //! records. The candidates are in the metadata and brokers repeat their reports, so the next active
 //! controller can continue the recovery.
+//!
+//! A log that may be of another history can have any epoch and any length. Its disk is one of the bad
+//! ones, so another candidate's log is preferred.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeMap;
-use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 
 use super::Controller;
 use super::change::Election;
+use super::lost_epochs::was_recovered_since;
+use super::notes::Note;
 use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
@@ -52,14 +57,20 @@ pub enum Integrity {
     OldCopy = 3,
     /// The log is missing, or ends before records that were committed.
     Lost = 4,
+    /// The broker has lost its metadata log, so nothing proves that these records are of this history.
+    Unproven = 5,
 }
 
 impl Integrity {
     /// Converts the wire code. An unknown code from a later release counts as the worst case.
     #[must_use]
     pub fn from_code(code: i8) -> Self {
-        let known = [Self::Whole, Self::Crashed, Self::Cut, Self::OldCopy];
+        let known = [Self::Whole, Self::Crashed, Self::Cut, Self::OldCopy, Self::Unproven];
         known.into_iter().find(|it| *it as i8 == code).unwrap_or(Self::Lost)
+    }
+
+    fn may_be_of_other_history(self) -> bool {
+        matches!(self, Self::OldCopy | Self::Unproven)
     }
 }
 
@@ -182,7 +193,26 @@ impl Controller {
         self.log_lack_of_candidates(&stranded, &absent);
         self.warn_of_unclean(&unclean);
         records.append(&mut unclean);
-        records
+        self.with_note_of_unproven_leaders(records)
+    }
+
+    /// Puts [`Note::UnprovenLeader`] before `elections`, if one of them elects such a replica.
+    pub(super) fn with_note_of_unproven_leaders(
+        &self,
+        mut elections: Vec<MetadataRecord>,
+    ) -> Vec<MetadataRecord> {
+        let elects_unproven = |record: &MetadataRecord| {
+            let MetadataRecord::PartitionChange(change) = record else { return None };
+            let (topic, partition) = (TopicId(change.topic_id), PartitionId(change.partition_id));
+            let reported = self.reports.0.get(&PartitionKey { topic, partition })?;
+            let (_, log) = reported.logs.get(&BrokerId(change.leader))?;
+            Some(log.integrity.may_be_of_other_history() && log.last_epoch.is_some())
+        };
+        if elections.iter().any(|it| elects_unproven(it) == Some(true)) {
+            let note = Note::UnprovenLeader.record(&self.image, Some(&self.next.to_string()));
+            elections.splice(..0, note);
+        }
+        elections
     }
 
     /// Whether every running replica has had time to report, and no ELR member is active and
@@ -282,8 +312,25 @@ impl Controller {
         logs
     }
 
-    /// The log with the highest last epoch and end offset. Among equals, the first that is online.
+    /// The most complete log. One that may be of another history counts only if no other candidate has records.
     fn most_complete(&self, partition: &Partition, logs: &[Log]) -> Option<Log> {
+        // After a recovery of the quorum, the logs of the lost history are the ones that the operator wants.
+        let is_proven = |(_, log): &Log| {
+            !log.integrity.may_be_of_other_history()
+                || log.last_epoch.is_none_or(|it| was_recovered_since(partition, it))
+        };
+        let proven: Vec<Log> = logs.iter().copied().filter(is_proven).collect();
+        let candidates = candidates(partition);
+        let is_complete = |(id, log): &Log| {
+            candidates.contains(id)
+                && log.integrity != Integrity::Lost
+                && log.end > Some(Offset::ZERO)
+        };
+        self.longest(partition, if proven.iter().any(is_complete) { &proven } else { logs })
+    }
+
+    /// The log with the highest last epoch and end offset. Among equals, the first that is online.
+    fn longest(&self, partition: &Partition, logs: &[Log]) -> Option<Log> {
         let best = |has_records: bool| {
             let logs = logs.iter().rev().filter(|(_, log)| log.end.is_some());
             logs.filter(|(_, log)| log.last_epoch.is_some() == has_records)
@@ -387,6 +434,9 @@ fn describe(log: Option<&LogEnd>) -> String {
         Some((None, _)) => "has no log".to_owned(),
         Some((Some(end), Integrity::Lost)) => format!("lost records and ends at offset {end}"),
         Some((Some(end), Integrity::OldCopy)) => format!("has an old copy up to offset {end}"),
+        Some((Some(end), Integrity::Unproven)) => {
+            format!("has unproven records up to offset {end}")
+        }
         Some((Some(end), _)) => format!("ends at offset {end}"),
     }
 }

@@ -11,6 +11,7 @@
 //! `L` is the caller's handle of a log. The fetcher only stores it, compares it and returns it.
 
 mod awake;
+mod compare;
 mod connection;
 mod pace;
 mod plan;
@@ -26,6 +27,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
 use self::awake::Awake;
+pub use self::compare::{Comparison, LeaderHas, OwnEnd};
 use self::connection::Connection;
 pub use self::connection::{
     Closing, CompletedFetch, FETCHES_IN_FLIGHT_MAX, InFlightFetch, RESPONSE_TIMEOUT,

@@ -43,10 +43,13 @@ impl Broker {
             Either::Left((ends, _)) => ends.into_iter().flatten().flatten().collect(),
             Either::Right(_) => Vec::new(),
         };
-        for log in
-            ends.iter_mut().filter(|it| self.is_old_copy.get() && it.integrity != Integrity::Lost)
-        {
-            log.integrity = Integrity::OldCopy;
+        let unproven = &self.core.node.past.unproven;
+        for log in ends.iter_mut().filter(|it| it.integrity != Integrity::Lost) {
+            if self.is_old_copy.get() {
+                log.integrity = Integrity::OldCopy;
+            } else if unproven.is_disk_bad() && unproven.contains(log.key) {
+                log.integrity = Integrity::Unproven;
+            }
         }
         ends
     }
@@ -161,7 +164,7 @@ pub(super) fn is_eligible(registered: &image::Partition, me: BrokerId) -> bool {
     registered.isr.contains(&me) || registered.elr.contains(&me)
 }
 
-fn is_in_sync(registered: &image::Partition, me: BrokerId) -> bool {
+pub(super) fn is_in_sync(registered: &image::Partition, me: BrokerId) -> bool {
     registered.leader.is_some() && registered.isr.contains(&me)
 }
 

@@ -28,6 +28,7 @@ use crate::boot_error::BootError;
 use crate::calls::broker::Published;
 use crate::core::node::{endpoints, supported_features};
 use crate::dirs::{Dirs, random_id};
+use crate::quorum::Doubt;
 use crate::quorum::replay::Removed;
 
 impl Broker {
@@ -48,6 +49,7 @@ impl Broker {
         self.clear_deleted(removed).await;
         self.clear_deleted(&since).await;
         self.park_namesakes().await;
+        self.replica.begin_proofs();
         if core.rt.planted(Plant::EarlyStrays) {
             self.park_strays().await;
         }
@@ -105,9 +107,14 @@ impl Broker {
         let registered = self.own(&image).map(|broker| broker.epoch);
         let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
         let is_restart = noted.is_some() && noted == registered;
-        if !is_restart
-            && registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted))
-        {
+        let is_other = !is_restart
+            && registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted));
+        if (is_other || registered.is_none() && noted.is_some()) && dirs.may_have_partitions() {
+            // Directories without a common epoch may only have been used by Kafka, or added to `log.dirs`.
+            let doubt = if noted.is_some() { Doubt::Lost } else { Doubt::Uncompared };
+            self.replica.doubt_directories(doubt).await?;
+        }
+        if is_other {
             self.is_old_copy.set(noted.is_some());
             logging::warn!(
                 registered,
@@ -190,8 +197,9 @@ impl Broker {
     }
 
     async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
-        // An offline directory may have lost records, so claim no clean shutdown.
-        if !dirs.offline.is_empty() {
+        // An offline directory may have lost records, so claim no clean shutdown. That claim would also keep
+        // replicas in the ELR that may have the records of another history.
+        if !dirs.offline.is_empty() || self.replica.has_lost_proof() {
             return -1;
         }
         let image = self.replica.image();

@@ -471,6 +471,9 @@ fn take_role(
     registered: &image::Partition,
 ) {
     integrity::forget_if_in_sync(core, key, registered);
+    if integrity::is_in_sync(registered, core.node.id) {
+        core.node.past.unproven.remove(key);
+    }
     if registered.leader == Some(core.node.id) {
         core.followed.forget(core, key);
         return core.isr.lead(core, key, partition, registered);
@@ -544,6 +547,7 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId, re
     let key = PartitionKey { topic: topic.id, partition };
     let home = core.partitions.home(key);
     core.partitions.unsettle(key);
+    core.node.past.unproven.remove(key);
     core.isr.forget(key);
     core.followed.forget(core, key);
     let owned = core.partitions.remove(key);

@@ -8,7 +8,8 @@ use engine::ids::Offset;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 use wire::msg::describe_facts::{
-    ClientFacts, DenialFacts, DirFacts, GroupFacts, KeptFacts, QuorumFacts, ReplicaFacts,
+    ClientFacts, DenialFacts, DirFacts, GroupFacts, HistoryConflict, KeptFacts, QuorumFacts,
+    ReplicaFacts,
 };
 
 /// Requests a core's part of these sections of DescribeFacts.
@@ -48,8 +49,8 @@ pub struct CoreFacts {
     pub is_partial: bool,
 }
 
-/// Requests core 0's view of the quorum.
-pub struct GetQuorumFacts;
+/// Requests core 0's view of the quorum, and passes on the conflict that another node reports.
+pub struct GetQuorumFacts(pub Option<HistoryConflict>);
 
 /// `None` until the metadata log is open.
 pub type QuorumView = Option<Box<QuorumFacts>>;

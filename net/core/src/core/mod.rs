@@ -27,6 +27,7 @@ mod role;
 mod serve;
 pub mod telemetry;
 pub mod token_keys;
+pub mod unproven;
 pub mod walks;
 
 use std::cell::{Cell, RefCell};

@@ -30,6 +30,7 @@ use crate::core::quotas::Accounts;
 use crate::core::size;
 use crate::core::telemetry::Telemetry;
 use crate::core::token_keys::TokenKeys;
+use crate::core::unproven::Unproven;
 use logging::Loggers;
 
 /// The node's state that all cores share, set up before they start.
@@ -115,11 +116,12 @@ pub struct OtherDirs {
     pub offline: Vec<(String, Arc<str>)>,
 }
 
-/// What the node remembers for DescribeFacts. It is lost when the node stops.
+/// What the node knows of its past. It is lost when the node stops.
 #[derive(Debug, Default)]
 pub struct Past {
     pub events: Events,
     pub history: History,
+    pub unproven: Unproven,
 }
 
 /// What the node holds for its clients, within limits for all cores together.

@@ -53,9 +53,7 @@ pub async fn check(
         // journal is replayed, and damaged data is set aside then.
         Ok(None) | Err(BootError::DamagedMetadata(_)) if has_others => return Ok(follows),
         // The node was once the only voter, and is now configured to join a cluster.
-        Ok(None) if !config.is_only_controller() => {
-            return reject_own_records(found, &files, &synced_end).map(|()| follows);
-        }
+        Ok(None) if !config.is_only_controller() => return Ok(follows),
         Ok(None) => {
             found.reject_orphans()?;
             reject_second_cluster(&files, &synced_end)?;
@@ -116,24 +114,6 @@ fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Resul
         synced.end,
         synced_end.path.display()
     )))
-}
-
-/// Rejects a former only voter that would join with its partitions. The cluster may have other records under
-/// the same leader epochs, and replication would not notice.
-fn reject_own_records(
-    found: &Found,
-    files: &MetaFiles,
-    synced_end: &SyncedEndFile,
-) -> Result<(), BootError> {
-    found.reject_orphans().map_err(|_| {
-        BootError::Mismatch(format!(
-            "{} is gone, and this node was its only voter, so its partitions may have other records \
-             than the cluster that it would join; put that directory back, or empty the log \
-             directories. If this node never ran on a copy or a backup, remove {} to keep the partitions",
-            files.dir.display(),
-            synced_end.path.display()
-        ))
-    })
 }
 
 /// Rejects an only voter that has met the leader of another history. That leader may be unreachable now.

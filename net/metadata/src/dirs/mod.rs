@@ -57,6 +57,12 @@ impl Dirs {
         self.contents.iter().position(|dir| Arc::ptr_eq(dir, &self.metadata))
     }
 
+    /// Whether a log directory has a partition besides the metadata log, or is offline.
+    pub fn may_have_partitions(&self) -> bool {
+        let mut partitions = self.contents.iter().flat_map(|dir| &dir.partitions);
+        !self.offline.is_empty() || partitions.any(|(topic, _)| topic != METADATA_TOPIC)
+    }
+
     /// The log directories, and then a separate metadata directory.
     pub fn all(&self) -> impl Iterator<Item = &Arc<DirContents>> {
         self.contents.iter().chain(self.metadata_index().is_none().then_some(&self.metadata))

@@ -70,6 +70,7 @@ impl MetadataReplica {
         match records {
             Some(records) => {
                 self.replay(info, records).await?;
+                self.note_breaks();
                 self.snapshots.borrow_mut().applied(monotonic(&self.core), bytes);
             }
             None => self.loader.borrow_mut().skip_control(info, end),
@@ -88,6 +89,7 @@ impl MetadataReplica {
                     records.iter().for_each(|record| note_removal(removed, &image, record));
                 }
                 self.replay(opened.info, records).await?;
+                self.note_breaks();
             }
             Content::Control(_) => self.loader.borrow_mut().skip_control(opened.info, opened.end),
         }

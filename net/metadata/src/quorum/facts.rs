@@ -11,8 +11,15 @@ use crate::calls::facts::{GetQuorumFacts, QuorumView};
 use crate::core::Serve;
 
 impl Serve<QuorumCore> for GetQuorumFacts {
-    fn serve(core: Rc<QuorumCore>, _: Self) -> impl Future<Output = QuorumView> + 'static {
-        cold::boxed(async move { core.replica.get().map(|replica| Box::new(replica.facts())) })
+    fn serve(
+        core: Rc<QuorumCore>,
+        Self(reported): Self,
+    ) -> impl Future<Output = QuorumView> + 'static {
+        cold::boxed(async move {
+            let replica = core.replica.get()?;
+            reported.iter().for_each(|conflict| replica.receive_conflict(conflict));
+            Some(Box::new(replica.facts()))
+        })
     }
 }
 
@@ -27,6 +34,7 @@ impl MetadataReplica {
             // A voter with another history cannot help its leader to commit either.
             is_barred: quorum.is_blank() || self.follower_state.rejected.get().is_some(),
             disputed_by: self.disputed_by().map_or(-1, |id| id.0),
+            conflicts: self.conflicts(),
             log_failure: self.log_failure(),
             ..QuorumFacts::default()
         };

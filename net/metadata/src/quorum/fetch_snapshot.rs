@@ -13,9 +13,9 @@ use wire::msg::fetch_snapshot::{
     TopicSnapshot,
 };
 
-use super::MetadataReplica;
 use super::files::SNAPSHOT_MAX;
 use super::follow::{FollowError, defect};
+use super::{Doubt, MetadataReplica};
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
@@ -44,6 +44,9 @@ impl MetadataReplica {
         if self.is_of_other_history(&snapshot) {
             return Err(self.other_history(channel.endpoint()));
         }
+        if self.log.end() > Offset::ZERO {
+            self.store_doubt(Doubt::Uncompared).await.map_err(FollowError::Defect)?;
+        }
         self.log.prepare_cut(id.end).await.map_err(FollowError::Defect)?;
         self.log.write_fetched_snapshot(id, &bytes).await.map_err(defect)?;
         let (log, start) = (self.log.partition(), self.log.partition().offsets().log_start);
@@ -67,6 +70,7 @@ impl MetadataReplica {
         // A snapshot holds only what is committed.
         *self.loader.borrow_mut() = Loader::new(snapshot.image);
         self.applied.set(id.end);
+        self.note_log_replaced();
         self.follower_state.snapshot_end.set(Some(id.end));
         self.snapshots.borrow_mut().begin_at(id.end);
         self.progress.note();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Fetch ─▶ the leader, or bootstrap servers in turn until one names it
-//!   first our last committed batch ─▶ [the same history?](super::history)
+//!   first our last batches ─▶ [the same history?](super::history)
 //!   records ─▶ append ─▶ durable ─▶ what is committed ─▶ image
 //!   diverging epoch ─▶ truncate        a snapshot instead ─▶ [`snapshot`](super::fetch_snapshot)
 //! ```
@@ -28,13 +28,18 @@ use wire::msg::fetch::{
 };
 use wire::primitives::Uuid;
 
+use super::conflict::Conflicts;
 use super::foreign::Foreign;
-use super::history::Dispute;
+use super::history::{Dispute, incarnation};
 use super::leader_address::{LeaderAddress, LeaderAddresses};
+use super::log::MetaLog;
+use super::proof::Proof;
+use super::replay::Replayed;
 use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
+use crate::core::Core;
 use crate::core::deadlines::millis;
-use crate::dirs::METADATA_TOPIC;
+use crate::dirs::{Dirs, METADATA_TOPIC};
 use crate::peer::{Channel, Endpoint, PeerError, PeerResponse, Peers};
 
 /// This node's state as a follower of the metadata log.
@@ -70,11 +75,21 @@ pub(super) struct FollowerState {
     pub(super) ended: Cell<bool>,
     /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
     pub(super) replayed_incarnation: Option<Uuid>,
+    pub(super) proof: Proof,
+    pub(super) conflicts: Conflicts,
 }
 
 impl FollowerState {
-    pub(super) fn new(replayed_incarnation: Option<Uuid>) -> Self {
-        Self { replayed_incarnation, ..Self::default() }
+    /// The state of a node that has just opened and replayed its log.
+    pub(super) async fn open(
+        core: &Core,
+        dirs: &Dirs,
+        log: &MetaLog,
+        replayed: &Replayed,
+    ) -> Result<Self, BootError> {
+        let proof = Proof::open(core, dirs, log, replayed).await?;
+        let replayed_incarnation = incarnation(replayed.loader.image(), core.node.id);
+        Ok(Self { replayed_incarnation, proof, ..Self::default() })
     }
 }
 
@@ -100,12 +115,10 @@ pub(super) enum FollowError {
     /// The leader lacks committed records, so it is not followed.
     #[error(
         "the controller at {endpoint} lacks metadata that this node has committed below offset \
-         {committed}, so it is not followed. If one of the two has elected itself on an empty or \
-         restored disk, or has joined such a node, stop that one, empty its log directories, and let \
-         it join again. Otherwise, if this node runs on a backup from when it was one of \
-         several voters, and has served no client since, stop it and move only __cluster_metadata-0 \
-         away. Only if that controller was restored and is all that is left of the quorum, stop it \
-         and run `odradek quorum recover` there"
+         {committed}, so it is not followed. One of the two runs on a restored or emptied disk, or has \
+         joined such a node. Keep the disks of both, and choose a history by \"Two histories\" in the \
+         manual. To give up this node's, stop it and move only __cluster_metadata-0 away; it then sets \
+         aside the records that the cluster lacks"
     )]
     OtherHistory { endpoint: Endpoint, committed: Offset },
     /// The response was damaged. None of it was kept, so this node can continue with the next
@@ -253,7 +266,9 @@ async fn run(replica: Rc<MetadataReplica>) {
         match &outcome {
             Err(FollowError::Peer(error)) => follower.connection_lost(error).await,
             Err(FollowError::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
-            Err(FollowError::OtherHistory { .. }) => follower.replica.reject_leader().await,
+            Err(FollowError::OtherHistory { endpoint, .. }) => {
+                follower.replica.reject_leader(endpoint).await
+            }
             _ => {}
         }
         let replica = &follower.replica;
@@ -381,8 +396,8 @@ struct Follower {
     replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
-    /// The epoch in which the leader on this connection has shown that it has this node's history.
-    compared: Option<LeaderEpoch>,
+    /// The epoch of the leader on this connection, and the offset up to which the two logs have been compared.
+    compared: Option<(LeaderEpoch, Offset)>,
     /// How often another controller was tried because the leader was unknown or silent. Selects the next one,
     /// round robin.
     fallbacks: usize,
@@ -401,10 +416,8 @@ impl Follower {
             return Ok(Round::News);
         };
         let channel = channel?;
-        let own = match self.compared == Some(known.epoch) {
-            true => None,
-            false => replica.batch_to_compare().await?,
-        };
+        let compared = self.compared.filter(|(epoch, _)| *epoch == known.epoch);
+        let own = replica.batch_to_compare(compared.map_or(Offset::ZERO, |(_, end)| end)).await?;
         let (epoch, wanted) = {
             // Take the `turn` lock, because a leader that has just resigned holds it while it updates its log
             // end.
@@ -586,11 +599,12 @@ impl Follower {
             return Err(replica.other_history(endpoint));
         }
         if let Some(own) = own {
-            self.compared = replica.compare(endpoint, epoch, &own, &part).await?.then_some(epoch);
+            let is_kept = replica.compare(endpoint, epoch, &own, &part).await?;
+            self.compared = is_kept.then_some((epoch, own.next_offset()));
             return Ok(Round::News);
         }
         // After a truncation the log ends with another batch.
-        self.compared = (part.diverging_epoch.epoch < 0).then_some(epoch);
+        self.compared = (part.diverging_epoch.epoch < 0).then_some((epoch, Offset(i64::MAX)));
         self.follow(follows.expect("checked"), epoch, channel, &frame, &part).await?;
         Ok(Round::Followed)
     }

@@ -16,7 +16,7 @@ use wire::msg::fetch::PartitionData;
 use wire::primitives::Uuid;
 
 use super::follow::{FollowError, defect};
-use super::{MetadataReplica, monotonic};
+use super::{Doubt, MetadataReplica, monotonic};
 use crate::boot_error::BootError;
 use crate::peer::Endpoint;
 
@@ -30,14 +30,22 @@ pub(super) struct Dispute {
 }
 
 impl MetadataReplica {
-    /// The batch that a leader must show before it is followed: the last that this node knows to be committed,
-    /// or after a recovery the last of all. `None` if the log does not have it.
-    pub(super) async fn batch_to_compare(&self) -> Result<Option<BatchHeader>, FollowError> {
-        let (log, was_recovered) = (self.log.partition(), self.quorum.borrow().was_recovered());
-        let end = if was_recovered { self.log.end() } else { self.committed_end() };
-        if end <= log.offsets().log_start.max(self.log.intact_from) || end > self.log.end() {
+    /// The next batch behind `compared` that a leader must show before it is followed. The first is the last that
+    /// this node knows to be committed. The second is the last of an earlier process, which may have known more.
+    /// After a recovery there is only the last of all.
+    pub(super) async fn batch_to_compare(
+        &self,
+        compared: Offset,
+    ) -> Result<Option<BatchHeader>, FollowError> {
+        let ends = match self.quorum.borrow().was_recovered() {
+            true => [self.log.end(); 2],
+            false => [self.committed_end(), self.follower_state.proof.inherited_end.get()],
+        };
+        let log = self.log.partition();
+        let start = log.offsets().log_start.max(self.log.intact_from).max(compared);
+        let Some(end) = ends.into_iter().find(|end| start < *end && *end <= self.log.end()) else {
             return Ok(None);
-        }
+        };
         let from = Offset(end.0 - 1);
         let spec = ReadSpec { from, max_bytes: 1, at_least_one: true, up_to: ReadBound::LogEnd };
         let read = log.read(spec).await.map_err(|it| FollowError::Unreadable(it.to_string()))?;
@@ -75,11 +83,14 @@ impl MetadataReplica {
         if !probed.contradicts(own) {
             return Ok(true);
         }
-        if !self.quorum.borrow().was_recovered() {
+        let was_recovered = self.quorum.borrow().was_recovered();
+        // A Fetch finds every divergence but that within an epoch which both histories have used.
+        let shares_epoch =
+            matches!(probed, Probed::Batch(it) if it.leader_epoch == own.leader_epoch);
+        if !was_recovered && (shares_epoch || own.base_offset < self.committed_end()) {
             return Err(self.other_history(endpoint));
         }
-        // A Fetch finds every divergence but that within an epoch which both histories have used.
-        if !matches!(probed, Probed::Batch(it) if it.leader_epoch == own.leader_epoch) {
+        if !shares_epoch {
             return Ok(true);
         }
         // The whole epoch differs, and no truncation reaches into a snapshot.
@@ -100,8 +111,8 @@ impl MetadataReplica {
         Ok(false)
     }
 
-    /// Whether a leader's snapshot must not replace this node's log. The broker would keep its partitions, whose
-    /// leader epochs can stand for other records there.
+    /// Whether a leader's snapshot must not replace this voter's log, whose committed metadata would be lost.
+    /// The partitions need no such check, because a snapshot [proves nothing](super::proof) about them.
     pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> bool {
         let (id, quorum) = (self.core.node.id, self.quorum.borrow());
         let applied = self.committed(|it| incarnation(it.image(), id));
@@ -145,6 +156,10 @@ impl MetadataReplica {
         let log = self.log.partition();
         let end = log.common_end(diverging).max(log.offsets().log_start);
         let sets_aside = self.check_truncation(endpoint, end.min(diverging.end))?;
+        let is_inherited = end < self.follower_state.proof.inherited_end.get();
+        if is_inherited {
+            self.store_doubt(Doubt::Uncompared).await.map_err(FollowError::Defect)?;
+        }
         self.log.prepare_cut(end).await.map_err(FollowError::Defect)?;
         let truncated = if sets_aside {
             logging::warn!(
@@ -160,6 +175,9 @@ impl MetadataReplica {
         let (end, last_epoch) = (truncated.map_err(defect)?, self.log.last_epoch());
         self.handle_event_locked(Event::Restarted { end, last_epoch }).await?;
         self.record_synced().await;
+        if is_inherited {
+            self.note_inherited_truncated().await;
+        }
         Ok(())
     }
 
@@ -168,7 +186,7 @@ impl MetadataReplica {
     }
 
     /// Handles a leader with another history. The other voters elect one of theirs, unless there are none.
-    pub(super) async fn reject_leader(self: &Rc<Self>) {
+    pub(super) async fn reject_leader(self: &Rc<Self>, endpoint: &Endpoint) {
         let (known, decides_alone) = {
             let quorum = self.quorum.borrow();
             (quorum.known(), quorum.decides_alone())
@@ -183,6 +201,9 @@ impl MetadataReplica {
             }
         }
         self.note(Event::LeaderGone { leader, epoch: known.epoch }).await;
+        if !decides_alone {
+            self.report_conflict(leader, endpoint).await;
+        }
     }
 
     /// Whether this node has another history than the sender of a request, and is stopping therefore. It does
@@ -265,8 +286,9 @@ pub(super) fn incarnation(image: &Image, id: BrokerId) -> Option<Uuid> {
 }
 
 /// The cause and the remedy for a node that would be a second active controller of its cluster.
-pub(crate) const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Empty \
-    its log directories, which deletes what clients wrote to it since, and start it with --join";
+pub(crate) const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Move \
+    the contents of its log directories away, because only they have what clients wrote to it since, and start it \
+    with --join";
 /// A voter that has missed its own removal stands for election too, but follows this node within this time.
 const DISPUTE_MIN: Duration = Duration::from_secs(3);
 /// Longer than the pause between two elections.

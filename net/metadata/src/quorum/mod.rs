@@ -13,6 +13,7 @@ pub mod applied;
 mod apply;
 mod clock;
 mod commit;
+pub(crate) mod conflict;
 mod contact;
 pub(crate) mod damage;
 mod facts;
@@ -28,6 +29,7 @@ mod log;
 mod members;
 mod open;
 mod progress;
+mod proof;
 pub mod replay;
 mod room;
 mod rpc;
@@ -69,6 +71,7 @@ use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
 pub(crate) use self::open::classify;
 use self::progress::Progress;
+pub use self::proof::Doubt;
 use self::replay::{Checked, Removed, none_removed};
 use self::room::WithoutRoom;
 use self::snapshots::Snapshots;
@@ -146,7 +149,7 @@ impl MetadataReplica {
         );
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
         let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
-        let incarnation = history::incarnation(replayed.loader.image(), core.node.id);
+        let follower_state = FollowerState::open(core, dirs, &log, &replayed).await?;
         core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
         let voters = static_voters(&core.node.config, replayed.end());
         if replayed.quorum.election.is_none() && !voters.is_empty() {
@@ -184,7 +187,7 @@ impl MetadataReplica {
             leads: Cell::default(),
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
-            follower_state: FollowerState::new(incarnation),
+            follower_state,
             contact: Contact::default(),
             sending: InFlight::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
@@ -204,6 +207,7 @@ impl MetadataReplica {
         let rt = &self.core.rt;
         rt.spawn("metadata-failure", Rc::clone(self).watch_for_failure()).detach();
         rt.spawn("metadata-contact", Rc::clone(self).watch_contact()).detach();
+        rt.spawn("metadata-proof", Rc::clone(self).keep_doubt_stored()).detach();
         rt.spawn("metadata-log", housekeep(Rc::clone(self))).detach();
         rt.spawn("metadata-timers", clock::run(Rc::clone(self))).detach();
     }

@@ -1,10 +1,11 @@
 //! Whether a cluster is well, and what the next failure would break.
 //!
 //! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
-//! `placement`, `tier`, `budgets` and `warnings` each judge their part, and `screen` and `json` show the result.
+//! `histories`, `placement`, `tier`, `budgets` and `warnings` each judge their part, and `screen` and `json` show the result.
 
 pub mod budgets;
 pub mod groups;
+mod histories;
 pub mod json;
 pub mod nodes;
 pub mod partitions;
@@ -110,6 +111,7 @@ impl Status {
         problems.extend(groups.iter().filter_map(GroupLag::problem));
         groups.retain(|it| it.records > 0 || it.unknown > 0);
         groups.truncate(groups::SHOWN_MAX);
+        histories::explain(survey, &mut problems);
         problems.cold_sort_by_key(|problem| problem.level);
         let transfers = partitions::transfers(survey);
         let has_hidden_topics = survey.cluster.hidden_topics != 0;

@@ -61,11 +61,14 @@ fn node_row(survey: &Survey, (node, registered): (&Node, &RegisteredNode)) -> Ve
     let share = |has, fair| or_dash(registered.is_broker.then(|| format!("{has}/{fair}")));
     let traffic = facts.and_then(traffic).filter(|_| registered.is_broker);
     let cordoned = if registered.is_cordoned { ",cordoned" } else { "" };
+    let is_rejected =
+        !node.state.serves() && super::histories::conflicts(survey).contains_key(&node.id);
+    let state = if is_rejected { "other-history" } else { node.state.name() };
     vec![
         node.id.to_string(),
         or_dash(Some(printable(&registered.address))),
         or_dash(registered.rack.as_deref().map(printable)),
-        format!("{}{cordoned}", node.state.name()),
+        format!("{state}{cordoned}"),
         version_of(survey, node.id),
         or_dash(facts.map(|it| it.node.uptime_ms).filter(|ms| *ms >= 0).map(span)),
         node.vote.name().to_owned(),

@@ -1,9 +1,12 @@
 //! What the manual tells an operator to do after a slip, and when a cluster has recovered.
 
+use std::path::Path;
 use std::time::Duration;
 
 use config::cordon;
+use engine::log::dir::MetaProperties;
 use engine::rt::sim::FileTree;
+use operations::recover::LOG;
 use operations::survey::{FRESH_MS, Facts, Survey};
 use wire::msg::describe_facts::{PartitionFacts, TopicFacts, section};
 
@@ -11,6 +14,7 @@ use super::Run;
 use super::commands::BROKER;
 use super::machines::Standing;
 use super::site::{Command, id_of};
+use super::truth::bytes_of;
 use crate::history::operator::PartitionName;
 use crate::history::tier::{PREFIX, parse};
 
@@ -125,7 +129,7 @@ impl Run {
         let survey = self.survey().filter(|it| it.has_controller);
         for machine in self.all_with(|it| it == Standing::Replaced) {
             if survey.as_ref().is_none_or(|it| self.facts_as_member(it, machine).is_none()) {
-                self.rejoin(machine);
+                self.rejoin(machine, survey.as_ref());
             }
         }
         for machine in self.members() {
@@ -143,18 +147,43 @@ impl Run {
         }
     }
 
-    /// "Stop it, empty its directory, and start it with `--join`."
-    fn rejoin(&mut self, machine: usize) {
-        if !self.episode.rejoined.insert(machine) {
+    /// "Stop it, move its `__cluster_metadata-0` away, and start it with `--join`." If that does not apply or
+    /// has not helped, the whole contents of its directory go.
+    fn rejoin(&mut self, machine: usize, survey: Option<&Survey>) {
+        if self.episode.rejoined.contains(&machine) {
             return;
         }
-        self.say(|| format!("machine {} is emptied to join again", id_of(machine).0));
-        self.count("nodes emptied to join again");
-        self.replace_disk(machine, &FileTree::default());
+        if let Some(files) = survey.and_then(|it| self.without_metadata_log(machine, it)) {
+            self.say(|| {
+                format!("machine {} joins again without its metadata log", id_of(machine).0)
+            });
+            self.count("nodes that gave up their metadata log");
+            self.replace_disk(machine, &files);
+        } else {
+            self.episode.rejoined.insert(machine);
+            self.say(|| format!("machine {} is emptied to join again", id_of(machine).0));
+            self.count("nodes emptied to join again");
+            self.replace_disk(machine, &FileTree::default());
+        }
         let (join, command) = (self.join_addresses(machine), &mut self.machines[machine].command);
         if command.voters <= 1 {
             *command = Command { join, rack: command.rack, ..Command::default() };
         }
+    }
+
+    /// A machine's files after the move, if it is still the same node of the same cluster, and has had no such move.
+    fn without_metadata_log(&self, machine: usize, survey: &Survey) -> Option<FileTree> {
+        let (mut disk, root) = (self.files(machine), Path::new("/data"));
+        let (path, log, away) =
+            (root.join(MetaProperties::FILE), root.join(LOG), Path::new("/away"));
+        let meta = MetaProperties::decode(&path, &bytes_of(&disk.files.get(&path)?.image)).ok()?;
+        let is_same = meta.cluster_id == survey.cluster.cluster_id
+            && Some(meta.node_id) == self.machines[machine].id;
+        (is_same && !disk.dirs.iter().any(|it| it == away)).then_some(())?;
+        disk.files.retain(|path, _| !path.starts_with(&log));
+        disk.dirs.retain(|path| !path.starts_with(&log));
+        disk.dirs.push(away.to_owned());
+        Some(disk)
     }
 
     /// `odradek quorum add` for the voters that have new disks.

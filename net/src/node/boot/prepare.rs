@@ -106,7 +106,12 @@ async fn take_directories(
     {
         let peers = &Peers::new(rt, config.node_id.to_string(), to_controllers);
         let directory = found.metadata_directory();
-        Starting { config, cluster_id, directory, peers }.check_controllers().await?;
+        let starting = Starting { config, cluster_id, directory, peers };
+        let checking = pin!(starting.check_controllers(rt, &found));
+        match select(checking, pin!(purpose.stop_requested())).await {
+            Either::Left((checked, _)) => checked?,
+            Either::Right(_) => return Err(BootError::Stopped),
+        }
     }
     // All checks have passed, and nothing on disk has been changed yet.
     let dirs = found.take(rt, config, workers).await?;

@@ -16,16 +16,16 @@ use super::*;
 
 const ID: &str = "cluster.id=MkU3OEVBNTcwNTJENDM2Qg";
 /// With these, the metadata log soon starts behind what other nodes have.
-const SNAPSHOTS: [&str; 2] =
+pub(super) const SNAPSHOTS: [&str; 2] =
     ["metadata.log.max.record.bytes.between.snapshots=1000", "metadata.max.retention.bytes=1"];
-const LOG: &str = "/disk0/__cluster_metadata-0";
+pub(super) const LOG: &str = "/disk0/__cluster_metadata-0";
 
 impl Machines {
-    fn run<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> T {
+    pub(super) fn run<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> T {
         self.world.block_on(Duration::from_secs(60), task).expect("it ends")
     }
 
-    fn on_disk(&self, machine: usize) -> Rt {
+    pub(super) fn on_disk(&self, machine: usize) -> Rt {
         self.world.rt(self.nodes[machine], CoreId(0))
     }
 
@@ -34,7 +34,7 @@ impl Machines {
     }
 
     /// Creates a topic, and waits until every node has stored that it is committed.
-    fn create(&self, machine: usize, name: &'static str) {
+    pub(super) fn create(&self, machine: usize, name: &'static str) {
         let (rt, addr) = (self.world.client_rt(), self.addr(machine));
         let code =
             self.run(async move { Client::connect(&rt, addr).await.create(name, 1, &[]).await });
@@ -43,12 +43,12 @@ impl Machines {
     }
 
     /// Kills the node, and copies its disk.
-    fn back_up(&self, machine: usize) -> Backup {
+    pub(super) fn back_up(&self, machine: usize) -> Backup {
         self.kill(machine);
         self.world.back_up(self.nodes[machine])
     }
 
-    fn restore(&self, machine: usize, backup: &Backup) {
+    pub(super) fn restore(&self, machine: usize, backup: &Backup) {
         self.kill(machine);
         self.world.crash(self.nodes[machine], Crash::Kill);
         self.world.restore(self.nodes[machine], backup);
@@ -229,7 +229,7 @@ fn a_backup_from_before_the_other_disks_were_replaced_returns_without_its_metada
 }
 
 #[test]
-fn a_backup_of_the_only_voter_does_not_join_with_its_partitions_alone() {
+fn a_backup_of_the_only_voter_joins_only_without_its_metadata_log() {
     let machines = Machines::cluster(1, 1);
     machines.create(0, "orders");
     let backup = machines.back_up(0);
@@ -243,13 +243,8 @@ fn a_backup_of_the_only_voter_does_not_join_with_its_partitions_alone() {
     machines.restore(0, &backup);
     let rt = machines.on_disk(0);
     machines.run(async move { rt.remove_dir_all(Path::new(LOG)).await }).expect("removed");
-    let (code, why) = machines.rejection(0, &[&machines.join(1)]);
-    assert!(code == ExitCode::Data && why.contains("may have other records"), "{why}");
-
-    let (rt, end) = (machines.on_disk(0), Path::new("/disk0/odradek-metadata-end"));
-    machines.run(async move { rt.remove_file(end).await }).expect("removed");
     machines.boot(0, &[&machines.join(1)]);
-    machines.until("the error's remedy works", || has_topic(0, "orders"));
+    machines.until("it has the metadata of the cluster", || has_topic(0, "orders"));
 }
 
 #[test]

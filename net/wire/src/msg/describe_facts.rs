@@ -91,6 +91,8 @@ wire! {
         positions: Vec<Position>,
         /// The group whose `lag_samples` are wanted, if this node coordinates it.
         lag_of_group: Option<String> [0.., tag 0] = None,
+        /// A node that rejects the receiver as its leader reports that here. It needs CLUSTER_ACTION.
+        conflicts: Vec<HistoryConflict> [0.., tag 1],
     }
 
     /// An offset in a partition.
@@ -339,6 +341,17 @@ wire! {
         log_failure: Option<String> [0.., tag 0] = None,
         /// A controller that keeps standing for election, although this node is the only voter.
         disputed_by: i32 [0.., tag 1] = -1,
+        /// The conflicts that this node is part of, on either side.
+        conflicts: Vec<HistoryConflict> [0.., tag 2],
+    }
+
+    /// A node and an active controller of one cluster have committed different metadata.
+    struct HistoryConflict {
+        leader: i32,
+        /// The offset below which the leader's metadata is committed.
+        leader_end: i64,
+        node: i32,
+        node_end: i64,
     }
 
     /// A replica of the metadata log. Only the leader knows its progress.
@@ -535,6 +548,36 @@ wire! {
         offset: i64,
         /// The partition's owner, as an index into `members`.
         member: i32 = -1,
+    }
+}
+
+impl HistoryConflict {
+    /// The conflict in the words of the logs and of `odradek status`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let Self { leader, leader_end, node, node_end } = *self;
+        let theirs = if leader_end < 0 { String::new() } else { format!(" up to offset {leader_end}") };
+        format!(
+            "node {node} has another history than its cluster: it has committed metadata up to offset \
+             {node_end}, and the active controller, node {leader}, other metadata{theirs}. What clients \
+             write to one history is missing in the other"
+        )
+    }
+
+    /// The advice for the operator. It deletes nothing, because a log also grows while its cluster is idle.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        let (node, section) = (self.node, "\"Two histories\" in the manual");
+        match self.node_end > self.leader_end && self.leader_end >= 0 {
+            true => format!(
+                "stop the producers, and keep the disks of all nodes; node {node} has more metadata, so \
+                 see {section} to continue with its history"
+            ),
+            false => format!(
+                "stop the producers, keep the disks of all nodes, and choose a history by {section}. To \
+                 give up that of node {node}, stop it, move its __cluster_metadata-0 away, and start it"
+            ),
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use futures_util::future::{Either, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
-    IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
@@ -65,7 +65,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let until = began + timeout / 4 * 3;
     let (mut dirs, quorum, ages_ms) = join3(
         volumes(cx, wants(section::DIRS), until),
-        quorum(cx, wants(section::QUORUM), until),
+        quorum(cx, wants(section::QUORUM), &request.conflicts, until),
         replicas::ages(&viewer, positions, until),
     )
     .await;
@@ -230,11 +230,18 @@ async fn by<T>(cx: &Cx, until: Instant, work: impl Future<Output = T>) -> Option
     }
 }
 
-async fn quorum(cx: &Cx, is_wanted: bool, until: Instant) -> Option<QuorumFacts> {
+async fn quorum(
+    cx: &Cx,
+    is_wanted: bool,
+    reported: &[HistoryConflict],
+    until: Instant,
+) -> Option<QuorumFacts> {
     if !is_wanted {
         return None;
     }
-    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts)).await?.ok()?.map(|facts| *facts)
+    // A report makes `odradek status` fail, so only nodes may send one.
+    let conflict = reported.first().filter(|_| cx.is_node()).cloned();
+    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts(conflict))).await?.ok()?.map(|facts| *facts)
 }
 
 async fn gather(

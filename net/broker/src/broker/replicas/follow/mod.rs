@@ -18,6 +18,7 @@
 
 mod apply;
 mod close;
+mod compare;
 mod fetcher;
 pub mod full_disk;
 mod join;
@@ -39,6 +40,7 @@ use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
 use wire::client::ClientError;
 
+use self::compare::{Comparisons, Waiting};
 use self::join::{Join, Joins};
 use self::logs::Log;
 use crate::broker::BrokerCore;
@@ -65,6 +67,7 @@ enum FetchError {
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
     joins: Joins,
+    comparisons: Comparisons,
     /// The buffers for the responses of all these fetchers.
     frames: FramePool,
 }
@@ -87,7 +90,8 @@ impl Followed {
     pub(crate) fn new(core: &Core) -> Self {
         let kept = core.node.config.core_memory(core.cores()).replica_frames_kept;
         let frames = FramePool::new(crate::core::size(kept));
-        Self { fetchers: RefCell::default(), joins: Joins::default(), frames }
+        let (fetchers, joins, comparisons) = Default::default();
+        Self { fetchers, joins, comparisons, frames }
     }
 
     /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
@@ -102,6 +106,15 @@ impl Followed {
         partition.become_follower(FollowerSpec { epoch });
         let is_replica = registered.replicas.contains(&core.node.id);
         let leader = registered.leader.filter(|_| is_replica);
+        let is_unproven = core.node.past.unproven.needs_comparison(key, partition.last_epoch());
+        match leader.filter(|_| is_unproven) {
+            Some(leader) => {
+                let (partition, registered) = (Rc::clone(partition), registered.clone());
+                self.comparisons.begin(core, Waiting { key, partition, leader, registered });
+            }
+            None => self.comparisons.forget(key),
+        }
+        let leader = leader.filter(|_| !is_unproven);
         let lane = leader.map(|leader| (leader, registered.isr.contains(&core.node.id)));
         for (other, fetcher) in &*self.fetchers.borrow() {
             if Some(*other) != lane {
@@ -127,6 +140,7 @@ impl Followed {
 
     /// Stops fetching a partition.
     pub(crate) fn forget(&self, core: &Core, key: PartitionKey) {
+        self.comparisons.forget(key);
         for fetcher in self.fetchers.borrow().values() {
             fetcher.handle(core.rt.now(), Event::Unfollow(key));
         }

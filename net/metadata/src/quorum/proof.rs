@@ -1,0 +1,249 @@
+//! Which records on this node's disks are proven to be of the cluster's history.
+//!
+//! A broker gets a record only after it has applied that record's leader epoch, and applies only metadata that
+//! it has synced. So the part of its metadata log that the cluster has too proves each replica up to the leader
+//! epoch that it gives the partition. Replicas with later records are [unproven](crate::core::unproven).
+//!
+//! | what happened to the node's own log | what it proves |
+//! |---|---|
+//! | the leader has all of it, as after an ordinary restart | all records |
+//! | the leader has truncated it | those of the epochs before that |
+//! | the leader's snapshot has replaced it | none |
+//! | it was missing or damaged, or is not that of the log directories | none, and the replicas are the last choice in an election |
+//! | the cluster has since recovered its quorum, or elected such a replica | none, because the leader may have the other history |
+//!
+//! A log that was fetched again would prove too much at the next start. So the file `odradek-unproven` is written
+//! before that, and stays until every replica is proven.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::Offset;
+use engine::waiters::Signal;
+use replication::controller::notes::Note;
+use replication::cores::PartitionKey;
+use replication::image::Image;
+
+use super::MetadataReplica;
+use super::files::{failed, read_if_there};
+use super::log::MetaLog;
+use super::replay::Replayed;
+use super::room::WithoutRoom;
+use crate::boot_error::BootError;
+use crate::core::Core;
+use crate::dirs::Dirs;
+
+/// Why a node's metadata log does not prove its replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    /// The log could not be compared with the cluster's. That also happens to nodes with sound disks.
+    Uncompared,
+    /// The log is lost, or belongs to other log directories. The node counts as one with a bad disk.
+    Lost,
+}
+
+/// What this node's metadata log proves.
+#[derive(Default)]
+pub(super) struct Proof {
+    /// The metadata at the end of the proven part of the log, until the broker opens its logs.
+    image: RefCell<Option<Image>>,
+    /// The end of the records that an earlier process has written, and may have applied.
+    pub(super) inherited_end: Cell<Offset>,
+    /// What the file says; `None` if there is none.
+    stored: Cell<Option<Doubt>>,
+    /// The [`breaks`] that the broker has handled; `None` until it opens its logs.
+    breaks: RefCell<Option<Breaks>>,
+    /// Signals that there are unproven replicas.
+    begun: Signal,
+}
+
+type Breaks = [Option<String>; 2];
+
+/// The notes that change whenever a leader may begin with records of another history than its followers.
+fn breaks(image: &Image) -> Breaks {
+    [Note::Recoveries, Note::UnprovenLeader].map(|note| note.value(image).map(str::to_owned))
+}
+
+impl Proof {
+    /// Judges the log as a start has found it, before anything is fetched.
+    pub(super) async fn open(
+        core: &Core,
+        dirs: &Dirs,
+        log: &MetaLog,
+        replayed: &Replayed,
+    ) -> Result<Self, BootError> {
+        let proof = Self { inherited_end: Cell::new(replayed.end()), ..Self::default() };
+        if !core.node.config.roles().broker {
+            return Ok(proof);
+        }
+        let found = read_if_there(&core.rt, &path(log), BYTES_MAX).await?;
+        proof
+            .stored
+            .set(found.map(|it| if it.is_empty() { Doubt::Uncompared } else { Doubt::Lost }));
+        let is_proof = proof.stored.get().is_none();
+        proof.image.replace(Some(if is_proof {
+            replayed.loader.image().clone()
+        } else {
+            Image::default()
+        }));
+        if replayed.end() == Offset::ZERO
+            && dirs.may_have_partitions()
+            && !core.node.decides_alone()
+        {
+            logging::warn!(
+                "this node has partitions but no metadata log, so nothing proves that their records are \
+                 the cluster's; each replica is compared with its leader before it joins the ISR"
+            );
+            proof.store(log, Doubt::Lost).await.map_err(|error| failed(&path(log), &error))?;
+        }
+        Ok(proof)
+    }
+
+    async fn store(&self, log: &MetaLog, doubt: Doubt) -> io::Result<()> {
+        if self.stored.get() < Some(doubt) {
+            let (path, bytes): (_, &[u8]) =
+                (path(log), if doubt == Doubt::Lost { b"L" } else { b"" });
+            log.room.write(WithoutRoom::Waits, || log.files.rt.replace_file(&path, bytes)).await?;
+            self.stored.set(Some(doubt));
+        }
+        Ok(())
+    }
+
+    fn lower_to(&self, image: Image) {
+        if let Some(proven) = &mut *self.image.borrow_mut() {
+            *proven = image;
+        }
+    }
+}
+
+fn path(log: &MetaLog) -> PathBuf {
+    log.files.root().join(FILE)
+}
+
+impl MetadataReplica {
+    fn proof(&self) -> &Proof {
+        &self.follower_state.proof
+    }
+
+    /// Durably notes that the log is about to lose records that the broker may have applied.
+    pub(super) async fn store_doubt(&self, doubt: Doubt) -> Result<(), String> {
+        if !self.core.node.config.roles().broker {
+            return Ok(());
+        }
+        let stored = self.proof().store(&self.log, doubt).await;
+        stored.map_err(|error| format!("cannot write {}: {error}", path(&self.log).display()))
+    }
+
+    /// Notes, before the broker registers, that its log directories are not those that the metadata knows.
+    pub async fn doubt_directories(&self, doubt: Doubt) -> Result<(), String> {
+        self.proof().lower_to(Image::default());
+        self.store_doubt(doubt).await
+    }
+
+    /// Notes that the log was truncated below the records of an earlier process.
+    pub(super) async fn note_inherited_truncated(&self) {
+        let proof = self.proof();
+        proof.inherited_end.set(self.log.end());
+        let proves_more = |it: &Image| it.provenance().end > self.log.end();
+        if proof.image.borrow().as_ref().is_some_and(proves_more) {
+            let replayed = Replayed::from_log(&self.log.files, self.log.partition()).await;
+            proof.lower_to(replayed.map(|it| it.loader.image().clone()).unwrap_or_default());
+        }
+    }
+
+    /// Notes that the leader's snapshot has replaced the log and the image.
+    pub(super) fn note_log_replaced(&self) {
+        self.proof().inherited_end.set(Offset::ZERO);
+        self.proof().lower_to(Image::default());
+        if self.proof().breaks.borrow().is_some() {
+            self.list_unproven(&Image::default());
+        }
+    }
+
+    /// Lets a running broker doubt its replicas if the metadata that was just applied calls for that.
+    pub(super) fn note_breaks(&self) {
+        let has_changed = |handled: &Breaks| self.committed(|it| *handled != breaks(it.image()));
+        if self.proof().breaks.borrow().as_ref().is_some_and(has_changed) {
+            self.list_unproven(&Image::default());
+        }
+    }
+
+    /// Lists the replicas with what is proven of them. The broker calls this before it opens its logs.
+    pub fn begin_proofs(&self) {
+        let proven = self.proof().image.take().unwrap_or_default();
+        let is_unbroken = self.committed(|it| breaks(it.image()) == breaks(&proven));
+        self.list_unproven(&if is_unbroken { proven } else { Image::default() });
+    }
+
+    /// Whether this node's unproven replicas are the last choice in an election.
+    pub fn has_lost_proof(&self) -> bool {
+        self.proof().stored.get() == Some(Doubt::Lost)
+    }
+
+    fn list_unproven(&self, proven: &Image) {
+        let (image, id) = (self.image(), self.core.node.id);
+        // The only replica has nothing to be compared with, and the ISR has the leader's records.
+        let own = image.topics().partitions_of(id).filter(|(.., it)| {
+            it.replicas.len() > 1 && !(it.leader.is_some() && it.isr.contains(&id))
+        });
+        let replicas = own.map(|(topic, partition, _)| {
+            let epoch = proven.topics().partition(topic.id, partition).map(|it| it.leader_epoch);
+            (PartitionKey { topic: topic.id, partition }, epoch)
+        });
+        self.core.node.past.unproven.extend(replicas, self.has_lost_proof());
+        self.proof().breaks.replace(Some(breaks(&image)));
+        self.proof().begun.raise();
+    }
+
+    /// Keeps the file in place while replicas are in doubt, and removes it when all are proven.
+    pub(super) async fn keep_doubt_stored(self: Rc<Self>) {
+        let (proof, unproven) = (self.proof(), &self.core.node.past.unproven);
+        loop {
+            if unproven.is_empty() && proof.stored.get().is_none()
+                || proof.breaks.borrow().is_none()
+            {
+                proof.begun.raised().await;
+                continue;
+            }
+            self.core.rt.sleep(INTERVAL).await;
+            if self.core.is_draining() || self.follower_state.ended.get() {
+                return;
+            }
+            let is_stored = proof.stored.get().is_some();
+            let updated = match is_stored {
+                true if unproven.is_empty() => self.remove_doubt().await,
+                false if unproven.is_in_doubt() => proof.store(&self.log, Doubt::Uncompared).await,
+                _ => Ok(()),
+            };
+            if let Err(error) = updated {
+                logging::warn!(
+                    "failed to update {}, will retry: {error}",
+                    path(&self.log).display()
+                );
+                self.core.rt.sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn remove_doubt(&self) -> io::Result<()> {
+        // A snapshot may be replacing the log, which needs the file again.
+        let _turn = self.turn.lock().await;
+        if !self.core.node.past.unproven.is_empty() {
+            return Ok(());
+        }
+        match self.core.rt.remove_file(&path(&self.log)).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.proof().stored.set(None),
+        }
+        self.core.rt.sync_dir(self.log.files.root()).await
+    }
+}
+
+/// A marker that Kafka and older releases ignore. It is empty for [`Doubt::Uncompared`].
+const FILE: &str = "odradek-unproven";
+const BYTES_MAX: usize = 64 << 10;
+const INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_secs(60);

@@ -1,0 +1,58 @@
+//! Nodes that have another history of the metadata than the active controller.
+
+use cold::BTreeMap;
+use wire::msg::describe_facts::HistoryConflict;
+
+use super::{Level, Problem};
+use crate::survey::Survey;
+
+/// The conflicts that either side reports, by the id of the node that rejects its leader.
+pub(super) fn conflicts(survey: &Survey) -> BTreeMap<i32, &HistoryConflict> {
+    let views = survey.nodes.values().flatten().map(|it| &it.quorum).chain([&survey.quorum]);
+    views.flat_map(|it| &it.conflicts).map(|it| (it.node, it)).collect()
+}
+
+/// Adds a problem for each conflict. Such a node does not serve, but no restart would help it.
+pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
+    for (id, conflict) in conflicts(survey) {
+        problems.retain(|it| it.absent_node != Some(id) || it.kind != "node-down");
+        for problem in problems.iter_mut().filter(|it| it.absent_node == Some(id)) {
+            problem.fix =
+                format!("end the conflict between the histories of node {id} and the cluster");
+        }
+        let problem =
+            Level::Failing.problem("other-history", conflict.describe(), conflict.remedy());
+        problems.insert(0, problem);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::msg::describe_facts::RegisteredNode;
+
+    use super::*;
+    use crate::status::Status;
+    use crate::survey::{Ages, Missing};
+
+    #[test]
+    fn a_rejected_node_is_not_merely_down_and_keeps_its_disks() {
+        for (node_end, advice) in
+            [(90, "node 3 has more"), (10, "move its __cluster_metadata-0 away")]
+        {
+            let mut survey = Survey { has_controller: true, ..Survey::default() };
+            survey.cluster.nodes.push(RegisteredNode {
+                id: 3,
+                is_broker: true,
+                ..Default::default()
+            });
+            survey.nodes.insert(3, Err(Missing::Down));
+            survey.quorum.conflicts =
+                vec![HistoryConflict { leader: 1, leader_end: 50, node: 3, node_end }];
+            let status = Status::of(&survey, &Ages::new(), 0);
+            let Problem { kind, fix, .. } = &status.problems[0];
+            assert_eq!((status.verdict(), *kind), ("failing", "other-history"));
+            assert!(fix.contains(advice) && !fix.contains("empty"), "{fix}");
+            assert!(status.problems.iter().all(|it| it.kind != "node-down"));
+        }
+    }
+}
