@@ -49,14 +49,21 @@ impl Machines {
     fn with_records(seed: u64) -> Self {
         let machines = Self::cluster(seed, 3);
         machines.until_voters(&[1, 2, 3]);
-        let (rt, addr) = (machines.world.client_rt(), machines.addr(0));
-        let code = machines.run(async move {
-            let config = CreatableTopicConfig { name: "retention.ms", value: Some("-1") };
+        machines.fill_topic(0, &[("retention.ms", "-1")]);
+        machines
+    }
+
+    /// Creates the topic `t` on three brokers, and writes to it.
+    fn fill_topic(&self, machine: usize, configs: &'static [(&str, &str)]) {
+        let (rt, addr) = (self.world.client_rt(), self.addr(machine));
+        let code = self.run(async move {
+            let configs =
+                configs.iter().map(|(name, it)| CreatableTopicConfig { name, value: Some(it) });
             let topic = CreatableTopic {
                 name: "t",
                 num_partitions: 3,
                 replication_factor: 3,
-                configs: vec![config].into(),
+                configs: configs.collect(),
                 ..CreatableTopic::default()
             };
             let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
@@ -66,9 +73,8 @@ impl Machines {
             Client::connect(&rt, addr).await.call(ApiKey::CreateTopics, 5, &request, code).await
         });
         assert_eq!(code, Some(Some(0)));
-        machines.write("old", 2);
-        machines.pass(Duration::from_secs(1));
-        machines
+        self.write("old", 2);
+        self.pass(Duration::from_secs(1));
     }
 
     fn start(&self, machine: usize) {
@@ -80,7 +86,8 @@ impl Machines {
             partition(*index).is_some_and(|(_, it)| it.leader.is_some() && it.isr.len() == count)
         };
         self.until("the replicas are in sync", || {
-            serving().len() == count && PARTITIONS.iter().all(is_in_sync)
+            serving().iter().filter(|it| it.node.config.roles().broker).count() == count
+                && PARTITIONS.iter().all(is_in_sync)
         });
         self.pass(Duration::from_secs(1));
     }
@@ -288,6 +295,66 @@ fn a_restart_compares_nothing_and_a_lost_metadata_log_costs_no_records() {
     machines.until_in_sync(3);
     assert_eq!((machines.logs(2), machines.set_aside(2)), (logs, 0));
     assert!(!machines.exists(2, MARKER));
+}
+
+/// One controller, and three brokers that may lead alone and uncleanly.
+fn with_brokers() -> Machines {
+    let machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, "process.roles=controller"]);
+    (1..4).for_each(|machine| start_broker(&machines, machine));
+    machines.until("all serve", || serving().len() == 4);
+    machines.fill_topic(
+        1,
+        &[
+            ("retention.ms", "-1"),
+            ("min.insync.replicas", "1"),
+            ("unclean.leader.election.enable", "true"),
+        ],
+    );
+    machines
+}
+
+fn start_broker(machines: &Machines, machine: usize) {
+    machines.boot(
+        machine,
+        &[&format!("odradek.join={}", machines.controller(0)), "process.roles=broker"],
+    );
+}
+
+#[test]
+fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log() {
+    let machines = with_brokers();
+    (2..4).for_each(|machine| machines.kill(machine));
+    machines.until_in_sync(1);
+    machines.write("last", 2);
+    let logs = machines.logs(1);
+    machines.kill(1);
+    machines.remove(1, LOG);
+    (1..4).for_each(|machine| start_broker(&machines, machine));
+    machines.until_in_sync(3);
+    assert!((1..4).all(|it| machines.logs(it) == logs && machines.set_aside(it) == 0));
+}
+
+#[test]
+fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() {
+    let machines = with_brokers();
+    let snapshots = [0, 1, 2, 3].map(|it| machines.world.back_up(machines.nodes[it]));
+    let [other, _] = ["other", "real"].map(|value| {
+        (0..4).for_each(|machine| machines.restore(machine, &snapshots[machine]));
+        machines.boot(0, &[CLUSTER, "process.roles=controller"]);
+        (1..4).for_each(|machine| start_broker(&machines, machine));
+        machines.until_in_sync(3);
+        machines.write(value, 2);
+        (machines.logs(1), machines.back_up(1))
+    });
+    (2..4).for_each(|machine| machines.kill(machine));
+    machines.restore(1, &other.1);
+    machines.remove(1, LOG);
+    start_broker(&machines, 1);
+    machines.until_in_sync(1);
+    (2..4).for_each(|machine| start_broker(&machines, machine));
+    machines.until_in_sync(3);
+    assert!((2..4).all(|it| machines.logs(it) == other.0 && machines.set_aside(it) == 3));
 }
 
 #[test]

@@ -29,7 +29,7 @@ impl Machines {
         self.world.rt(self.nodes[machine], CoreId(0))
     }
 
-    fn controller(&self, machine: usize) -> SocketAddr {
+    pub(super) fn controller(&self, machine: usize) -> SocketAddr {
         SocketAddr::new(self.addr(machine).ip(), 9093)
     }
 

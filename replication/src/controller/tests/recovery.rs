@@ -2,7 +2,8 @@
 //! one partition on brokers 1 to 3.
 
 use super::*;
-use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Whole};
+use crate::controller::notes::Note;
+use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Unproven, Whole};
 use crate::controller::recovery::{Integrity, LogEnd};
 use crate::cores::PartitionKey;
 
@@ -157,6 +158,20 @@ fn a_whole_log_needs_no_second_one_and_a_suspect_log_does() {
         assert_eq!(world.restart(1, (0, 10), integrity), None);
         assert_eq!(world.restart(2, (0, 20), Crashed), Some(2));
     }
+}
+
+#[test]
+fn a_log_that_may_be_of_another_history_leads_only_as_the_last_copy() {
+    let is_noted = |world: &World| Note::UnprovenLeader.is_set(world.controller.image());
+    for integrity in [Unproven, OldCopy] {
+        let mut world = after_blackout("2");
+        assert_eq!(world.restart(1, (7, 99), integrity), None);
+        assert_eq!((world.restart(2, (0, 20), Crashed), is_noted(&world)), (Some(2), false));
+    }
+    let mut world = World::replicated("1");
+    [2, 3, 1].into_iter().for_each(|id| world.shut_down(id));
+    assert_eq!(world.restart(2, (0, 10), Crashed), None);
+    assert_eq!((world.restart(1, (0, 20), Unproven), is_noted(&world)), (Some(1), true));
 }
 
 #[test]

@@ -26,7 +26,8 @@ use futures_util::future::{Either, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
-    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, UnreachableBroker, section,
+    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, UnreachableBroker,
+    section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
