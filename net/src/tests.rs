@@ -5,6 +5,7 @@ mod balance;
 mod budget_reports;
 mod budgets;
 mod calls;
+mod clocks;
 mod configs;
 mod connections;
 mod controllers;

@@ -2,6 +2,7 @@
 
 pub mod adopt;
 pub mod boot;
+mod clock;
 pub(crate) mod dispatch;
 mod limits;
 mod monitor;

@@ -31,6 +31,8 @@ fn start(more: &[&str]) -> Whole {
         "odradek.tier.url=file:///tier",
         "odradek.tier.sweep.interval.ms=5000",
         "log.retention.check.interval.ms=1000",
+        // The tests let hours pass by setting the clock.
+        "odradek.clock.jump.wait.ms=5000",
         "rlmm.config.remote.log.metadata.topic.num.partitions=1",
     ];
     Whole::start(1, 1, &[&settings, more].concat())

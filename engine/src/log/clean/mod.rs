@@ -53,9 +53,18 @@ pub struct DirtyLog {
     dirty_bytes: u64,
     /// Whether a record has waited longer than `max.compaction.lag.ms`.
     overdue: bool,
+    /// See [`Self::with_horizons_from`].
+    horizons_from_ms: i64,
 }
 
 impl DirtyLog {
+    /// Makes `delete.retention.ms` count from this time for the tombstones and markers that the pass sees first,
+    /// if the pass's own time is earlier. A node that doubts its clock gives the later of the two times here.
+    #[must_use]
+    pub fn with_horizons_from(self, horizons_from_ms: i64) -> Self {
+        Self { horizons_from_ms, ..self }
+    }
+
     /// Uncleaned bytes of the cleanable part.
     #[must_use]
     pub fn dirty_bytes(&self) -> u64 {
@@ -130,7 +139,14 @@ impl Log {
         let dirty_bytes = dirty().filter(|s| s.base < end).map(|s| s.size()).sum();
         let all_bytes: u64 = closed.iter().filter(|s| s.base < end).map(|s| s.size()).sum();
         let clean_bytes = all_bytes - dirty_bytes;
-        let mut dirty_log = DirtyLog { first_dirty, end, clean_bytes, dirty_bytes, overdue: false };
+        let mut dirty_log = DirtyLog {
+            first_dirty,
+            end,
+            clean_bytes,
+            dirty_bytes,
+            overdue: false,
+            horizons_from_ms: now_ms,
+        };
         if dirty_bytes == 0 {
             return Ok(None);
         }
@@ -219,7 +235,8 @@ mod tests {
 
     fn share(dirty_bytes: u64, overdue: bool) -> f64 {
         let clean_bytes = 1_000 - dirty_bytes;
-        DirtyLog { first_dirty: 0, end: 1, clean_bytes, dirty_bytes, overdue }.share()
+        DirtyLog { first_dirty: 0, end: 1, clean_bytes, dirty_bytes, overdue, horizons_from_ms: 0 }
+            .share()
     }
 
     #[test]

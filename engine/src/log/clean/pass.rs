@@ -28,6 +28,8 @@ pub(super) struct Pass<'a> {
     /// may remove records that superseded others.
     truncations: u64,
     now_ms: i64,
+    /// The time from which new delete horizons count.
+    horizons_from_ms: i64,
     done: Cleaned,
 }
 
@@ -52,6 +54,7 @@ impl<'a> Pass<'a> {
             txns: TxnTrack::default(),
             truncations: log.truncations.get(),
             now_ms,
+            horizons_from_ms: now_ms.max(dirty_log.horizons_from_ms),
             done: Cleaned::default(),
         };
         pass.learn(dirty_log).await?;
@@ -247,7 +250,9 @@ impl<'a> Pass<'a> {
                 keep_empty: last || self.is_producers_last(&view),
                 discard_records: false,
                 outlived_marker: false,
-                horizon_ms: self.now_ms.saturating_add(self.log.config().delete_retention_ms),
+                horizon_ms: self
+                    .horizons_from_ms
+                    .saturating_add(self.log.config().delete_retention_ms),
                 opened_bytes_max: self.log.opened_bytes_max().max(OPENED_BYTES_MAX),
             },
             None,

@@ -43,7 +43,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
         if core.rt.now() >= forget_at {
             forget_at = core.rt.now() + forget_every;
             for (_, partition) in core.partitions.each_open() {
-                partition.expire_producers(core.rt.wall_ms());
+                partition.expire_producers(core.expiry_ms());
                 core.rt.yield_now().await;
             }
         }
@@ -62,7 +62,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
         }
         let ahead_ms = if core.rt.planted(Plant::EarlyRetention) { 365 * 86_400_000 } else { 0 };
         for (_, partition) in core.partitions.each_open() {
-            if let Err(error) = partition.housekeep(core.rt.wall_ms() + ahead_ms).await
+            if let Err(error) = partition.housekeep(core.expiry_ms() + ahead_ms).await
                 && !error.is_interruption()
                 && !core.is_draining()
                 && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
@@ -108,7 +108,8 @@ pub async fn compact(core: Rc<BrokerCore>) {
                 continue;
             }
             let began = core.rt.now();
-            match partition.clean(&cleaner, dirty_log, core.rt.wall_ms()).await {
+            let dirty_log = dirty_log.with_horizons_from(core.stamp_ms());
+            match partition.clean(&cleaner, dirty_log, core.expiry_ms()).await {
                 Ok(cleaned) => {
                     let (name, ms) = (partition.name(), core.rt.now().since(began).as_millis());
                     let Cleaned { through, bytes_before, bytes_after, records_removed } = cleaned;
@@ -167,7 +168,7 @@ async fn dirtiest(
             pace.visit(1).await;
             continue;
         }
-        match partition.dirty_log(core.rt.wall_ms()).await {
+        match partition.dirty_log(core.expiry_ms()).await {
             Ok(Some(dirty_log)) => {
                 uncompacted.insert(key, dirty_log.dirty_bytes());
                 if worst.as_ref().is_none_or(|(.., other)| dirty_log.ratio() > other.ratio()) {

@@ -36,8 +36,10 @@ impl Hosted for Shard {
 
     async fn expire_old(host: &Host<Self>) {
         host.with(|shard, now| shard.forget_unknown_share_topics(now));
-        host.walk(&mut host.rt.pace(), &mut |shard, now, name| shard.expire_offsets_of(now, name))
-            .await;
+        host.walk(&mut host.rt.pace(), &mut |shard, now, name| {
+            shard.expire_offsets_of(host.for_expiry(now), name)
+        })
+        .await;
     }
 
     fn report_events(&mut self, outside: &Outside) {

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeMap;
@@ -20,6 +21,7 @@ use replication::backoff::Backoff;
 use wire::primitives::Uuid;
 
 use crate::calls::no_host::NoHost;
+use crate::core::node::Node;
 
 /// A coordinator state machine, with what its host needs to load it and to serve its queries.
 pub trait Hosted: Coordinator + Sized + 'static {
@@ -55,6 +57,8 @@ pub trait Hosted: Coordinator + Sized + 'static {
 
 /// The settings of a host.
 pub(super) struct HostSettings {
+    /// Has the checked time.
+    pub(super) node: Arc<Node>,
     pub(super) compression: Compression,
     /// Bytes that are read at a time when the log is loaded.
     pub(super) load_bytes: usize,
@@ -253,9 +257,16 @@ impl<S: Hosted> Host<S> {
         self.settings.commit_timeout
     }
 
+    /// `now` with the time up to which state may expire.
+    pub(super) fn for_expiry(&self, now: Now) -> Now {
+        Now { wall_ms: self.settings.node.clock().expiry_ms(&self.rt), ..now }
+    }
+
     /// Calls the coordinator and carries out its effects.
     pub fn with<T>(&self, call: impl FnOnce(&mut S, Now) -> T) -> T {
-        let now = Now { at: self.rt.now().since(Instant::ZERO), wall_ms: self.rt.wall_ms() };
+        let at = self.rt.now();
+        let wall_ms = self.settings.node.clock().stamp_ms(at, self.rt.wall_ms());
+        let now = Now { at: at.since(Instant::ZERO), wall_ms };
         let (result, next) = {
             let mut shard = self.shard.borrow_mut();
             let result = call(&mut shard, now);

@@ -166,6 +166,7 @@ fn host_settings(core: &Rc<CoordinatorCore>, partition: &Partition) -> HostSetti
         commit_timeout: millis(config.offsets_commit_timeout_ms),
         expire_every: millis(config.offsets_retention_check_interval_ms),
         is_cut_off: cut_off_check(core, partition),
+        node: core.node.clone(),
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
         }
     }
     let requested = allowed.clone();
-    match cx.change(DeleteTopics { topics: allowed, now_ms: cx.core.rt.wall_ms() }).await {
+    match cx.change(DeleteTopics { topics: allowed, now_ms: cx.core.stamp_ms() }).await {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|outcome| {
             let failure = outcome.result.err().map(Failure::from);
             if let (None, Some(name)) = (&failure, &outcome.name) {

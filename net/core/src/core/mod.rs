@@ -8,6 +8,7 @@ pub mod authorizer;
 pub mod budgets;
 pub mod busyness;
 pub mod certificates;
+pub mod clock;
 pub mod deadlines;
 pub mod descriptors;
 pub mod events;

@@ -163,7 +163,7 @@ pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
         if active.is_over() {
             return;
         }
-        let now_ms = active.core.rt.wall_ms();
+        let now_ms = active.core.expiry_ms();
         while let Ok(1..) = active
             .propose_only(move |controller, _| controller.remove_ended_tokens(now_ms, TOKENS_MAX))
             .await

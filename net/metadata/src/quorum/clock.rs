@@ -1,4 +1,4 @@
-//! The quorum's timers.
+//! The quorum's timers, and what the log shows of the leader's clock.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -6,11 +6,22 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::BTreeMap;
+use engine::ids::BrokerId;
 use futures_util::future::select;
 use replication::quorum::{Event, Timer};
 
 use super::progress::Progress;
 use super::{MetadataReplica, monotonic};
+
+impl MetadataReplica {
+    /// The leader and the timestamp of the newest committed record, if another node leads and has written it.
+    pub fn newest_record_of_other_leader(&self) -> Option<(BrokerId, i64)> {
+        let applied = self.committed(|loader| loader.image().provenance());
+        let quorum = self.quorum.borrow();
+        let leader = quorum.leader().filter(|it| *it != self.core.node.id)?;
+        (applied.epoch == quorum.epoch().0).then_some((leader, applied.timestamp_ms))
+    }
+}
 
 /// The deadline of each timer that is set.
 #[derive(Default)]

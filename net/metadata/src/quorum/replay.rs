@@ -73,6 +73,12 @@ pub struct Replayed {
 }
 
 impl Replayed {
+    /// The timestamp of the newest record that a running node has written.
+    pub fn newest_record_ms(&self) -> Option<i64> {
+        let written_ms = self.loader.image().provenance().timestamp_ms;
+        (written_ms > 0 && !self.is_only_formatted()).then_some(written_ms)
+    }
+
     /// Whether no node has run on this log since it was formatted.
     pub fn is_only_formatted(&self) -> bool {
         self.quorum.election.is_none() && self.end() == Offset::ZERO

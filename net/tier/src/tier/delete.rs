@@ -84,7 +84,7 @@ pub(super) async fn delete_all(
 /// Deletes the segments of a deleted topic's partition, unless they are kept. What it leaves is the sweeper's.
 pub(super) async fn delete_partition(core: &Rc<TierCore>, deleted: DeletedPartition) {
     let DeletedPartition { topic, topic_id, partition, catalog } = deleted;
-    if Fate::of(&core.image(), &core.config(), topic_id, core.rt.wall_ms()) != Fate::Released {
+    if Fate::of(&core.image(), &core.config(), topic_id, core.expiry_ms()) != Fate::Released {
         return;
     }
     let partition = partition.0;

@@ -196,7 +196,7 @@ struct Job<'a> {
 impl Job<'_> {
     async fn step(&self) -> Result<Next, String> {
         let (core, partition) = (self.core, self.partition);
-        let dropped = partition.apply_local_retention(core.rt.wall_ms()).await;
+        let dropped = partition.apply_local_retention(core.expiry_ms()).await;
         if core.engine.tier().is_none() {
             return Ok(Next::WhenQueued);
         }

@@ -115,7 +115,7 @@ impl Sweeper {
             }
             self.ledger
                 .forget_deposed(|it| image.topics().partition(it.topic, it.partition)?.leader);
-            let (now_ms, config) = (core.rt.wall_ms(), core.config());
+            let (now_ms, config) = (core.expiry_ms(), core.config());
             let fate = |topic| Fate::of(&image, &config, topic, now_ms);
             self.kept = Kept::of(&self.ledger, fate);
             let mut doomed = self.ledger.doomed(fate, now_ms, grace_ms, BATCH_MAX + failed.len());
@@ -175,7 +175,7 @@ impl Sweeper {
     }
 
     async fn trim(&mut self, core: &Rc<TierCore>, key: PartitionKey) -> Result<(), String> {
-        let needed_from = self.ledger.needed_from(core.rt.wall_ms());
+        let needed_from = self.ledger.needed_from(core.expiry_ms());
         if needed_from > self.trimmed_to {
             call_home(core, key, TrimRemoteMetadata(key, needed_from)).await?;
             self.trimmed_to = needed_from;

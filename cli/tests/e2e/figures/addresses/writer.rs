@@ -75,7 +75,7 @@ impl Writer {
             }
             if let Some(step) = acked.iter().find(|it| log.binary_search(it).is_err()) {
                 return Err(format!(
-                    "{topic}-{partition} does not serve the acknowledged step {step}"
+                    "{topic}-{partition} did not serve the acknowledged step {step} within {READ_TIMEOUT:?}"
                 ));
             }
             if is_atomic && *log != logs[0] {

@@ -65,6 +65,7 @@ impl ShareStates {
                 commit_timeout: millis(config.write_timeout_ms),
                 expire_every: millis(config.prune_interval_ms),
                 is_cut_off: cut_off_check(core, partition),
+                node: core.node.clone(),
             };
             Host::start(&core.rt, partition, settings, shard, Rc::downgrade(core))
         });

@@ -89,6 +89,7 @@ impl Transactions {
                     config.transaction_remove_expired_transaction_cleanup_interval_ms,
                 ),
                 is_cut_off: cut_off_check(core, partition),
+                node: core.node.clone(),
             };
             Host::start(&core.rt, partition, settings, shard, Rc::downgrade(core))
         });
@@ -118,7 +119,7 @@ impl Hosted for Shard {
     }
 
     async fn expire_old(host: &Host<Self>) {
-        host.with(|shard, now| shard.expire_ids(now));
+        host.with(|shard, now| shard.expire_ids(host.for_expiry(now)));
     }
 
     fn broken_invariant(&self) -> Option<&str> {

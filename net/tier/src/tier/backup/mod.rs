@@ -156,7 +156,7 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
     let mut is_newest = true;
     let before = folder.load(&times, |_| is_newest = false).await?;
     // A restore takes objects that are newer than this time as a sign that the backup is behind.
-    let began_ms = core.rt.wall_ms();
+    let began_ms = core.stamp_ms();
     let (new, stale) = gather(core, tier, before.as_ref(), sampler).await?;
     if !is_newest || before.is_none_or(|it| it.backup != new) {
         let encoded = core.rt.blocking(move || backup::encode(&new)).await;
@@ -169,7 +169,7 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
         times.push(time);
     }
     let grace_ms = core.config().tier_settings().delete_grace_ms;
-    for old in expired(&times, grace_ms, core.rt.wall_ms()) {
+    for old in expired(&times, grace_ms, core.expiry_ms()) {
         folder.delete(&backup_name(*old)).await?;
     }
     let key = folder.key(&backup_name(times.last().copied().unwrap_or_default()));
@@ -224,7 +224,7 @@ async fn gather(
 
 /// The topics of the backup `before` whose configs an undelete may need, the latest deletions first.
 fn deleted_topics(core: &TierCore, image: &Image, before: Option<&Backup>) -> Vec<BackupTopic> {
-    let (config, now_ms) = (core.config(), core.rt.wall_ms());
+    let (config, now_ms) = (core.config(), core.expiry_ms());
     let is_kept = |id| {
         image.topics().get(id).is_none() && Fate::of(image, &config, id, now_ms) != Fate::Released
     };

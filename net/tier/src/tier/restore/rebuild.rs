@@ -87,7 +87,7 @@ async fn rebuild_deleted(
 ) -> Result<(), String> {
     let (core, empty) = (job.core, Catalog::default());
     for (&topic_id, stored) in &inventory.topics {
-        let fate = Fate::of(&core.image(), &core.config(), topic_id, core.rt.wall_ms());
+        let fate = Fate::of(&core.image(), &core.config(), topic_id, core.expiry_ms());
         // A topic that the metadata only lacks may be another cluster's, even while it is copied.
         let is_own = core.with_image(|image| {
             deleted_at(image, topic_id).is_some()

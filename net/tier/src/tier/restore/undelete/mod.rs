@@ -176,7 +176,7 @@ async fn choose(
             && (wanted.is_empty() || id.to_string() == *wanted)
     });
     match ids[..] {
-        [id] if Fate::of(image, &core.config(), id, core.rt.wall_ms()) == Fate::Released => {
+        [id] if Fate::of(image, &core.config(), id, core.expiry_ms()) == Fate::Released => {
             Err(format!(
                 "the grace period of topic {name} has ended, and its segments are being deleted; to save \
              those that are left, raise odradek.tier.delete.grace.ms from {} and repeat the command",

@@ -1,0 +1,102 @@
+//! Compares this node's clock with those of other nodes, after its start and after a jump. A node whose
+//! clock has been confirmed sends nothing. [`Judge`] decides.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cold::{BTreeMap, join_all};
+use engine::ids::BrokerId;
+use operations::words::span;
+use replication::backoff::Backoff;
+use wire::msg::describe_facts::{DescribeFactsRequest, DescribeFactsResponse, section};
+
+use crate::broker::BrokerCore;
+use crate::core::Core;
+use crate::core::clock::{Judge, origin_of};
+use crate::core::deadlines::millis;
+use crate::quorum::MetadataReplica;
+
+/// Sets the first checked time. That must happen before this node can write a metadata record.
+pub(super) fn begin(core: &Core, newest_record_ms: Option<i64>) -> Judge {
+    let now = core.rt.now();
+    let newest_record = newest_record_ms.map(|it| origin_of(now, it));
+    let judge = Judge::new(now, origin_of(now, core.rt.wall_ms()), newest_record);
+    core.node.clock().set(judge.checked());
+    judge
+}
+
+/// Keeps the checked time up to date, until the node shuts down.
+pub(super) async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mut judge: Judge) {
+    let (mut last_record, mut ticks_in_doubt, mut is_held_back) = (None, 0_u32, false);
+    let (mut backoff, mut request_at) = (Backoff::new(TICK, REQUEST_PAUSE_MAX), core.rt.now());
+    while !core.is_draining() {
+        core.rt.sleep(TICK).await;
+        let wait = millis(core.config().odradek_clock_jump_wait_ms);
+        let mut others = BTreeMap::new();
+        // An old record shows no clock. The new ones usually confirm this node's, also under Kafka's controller.
+        let record = replica.newest_record_of_other_leader();
+        if let Some((leader, written_ms)) = record.filter(|_| last_record != record) {
+            others.extend(last_record.map(|_| (leader, origin_of(core.rt.now(), written_ms))));
+        }
+        last_record = record;
+        ticks_in_doubt = if judge.is_in_doubt() { ticks_in_doubt.saturating_add(1) } else { 0 };
+        if ticks_in_doubt == 0 {
+            backoff.reset();
+            request_at = core.rt.now();
+        } else if ticks_in_doubt > TICKS_FOR_RECORDS && core.rt.now() >= request_at {
+            others.extend(request_clocks(&core).await);
+            // A contradiction must be renewed before the wait ends.
+            request_at = core.rt.now() + backoff.pause().min(wait / 4);
+            backoff.grow();
+        }
+        let (now, others) = (core.rt.now(), others.into_values().collect::<Vec<_>>());
+        judge.judge(now, origin_of(now, core.rt.wall_ms()), &others, wait);
+        core.node.clock().set(judge.checked());
+        match judge.held_back_ms() {
+            Some(ahead_ms) if !is_held_back && ticks_in_doubt > TICKS_FOR_RECORDS => {
+                is_held_back = true;
+                logging::info!(
+                    "this node's clock is {} ahead of the last time that it could check, because it \
+                     has jumped or the node was down; data expires by that earlier time until another \
+                     node confirms the clock, or none contradicts it for {WAIT_KEY}={}",
+                    span(ahead_ms),
+                    wait.as_millis()
+                );
+            }
+            None if std::mem::take(&mut is_held_back) => {
+                logging::info!("data expires by this node's clock again");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The origins of the clocks of a few brokers.
+async fn request_clocks(core: &BrokerCore) -> Vec<(BrokerId, i64)> {
+    let image = core.image();
+    // A controller-only node may lack the credentials for brokers.
+    let brokers = image.brokers().iter().filter(|_| core.node.config.roles().broker);
+    let brokers = brokers.filter(|it| !it.fenced && it.id != core.node.id).take(NODES_MAX);
+    join_all(brokers.map(|it| request_clock(core, it.id))).await.into_iter().flatten().collect()
+}
+
+/// `None` unless another node of this cluster responds. Kafka's nodes do not serve the request.
+async fn request_clock(core: &BrokerCore, broker: BrokerId) -> Option<(BrokerId, i64)> {
+    let request = DescribeFactsRequest { sections: section::NODE, ..Default::default() };
+    // A connection of its own, because a failure in a shared pool would delay other requests.
+    let channel =
+        core.peers.brokers.open(&core.peers.broker_endpoint(broker)?, TIMEOUT).await.ok()?;
+    let facts: DescribeFactsResponse = channel.call(&request, TIMEOUT).await.ok()?.read().ok()?;
+    let (id, node) = (BrokerId(facts.node_id), facts.node);
+    (id != core.node.id && node.cluster_id == core.node.cluster_id && node.clock_ms > 0)
+        .then(|| (id, origin_of(core.rt.now(), node.clock_ms)))
+}
+
+const WAIT_KEY: &str = "odradek.clock.jump.wait.ms";
+const TICK: Duration = Duration::from_secs(2);
+/// For this many ticks, only the metadata records can confirm the clock.
+const TICKS_FOR_RECORDS: u32 = 2;
+const REQUEST_PAUSE_MAX: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How many controllers are queried at once, and how many brokers.
+const NODES_MAX: usize = 3;
