@@ -300,8 +300,7 @@ fn a_restart_compares_nothing_and_a_lost_metadata_log_costs_no_records() {
 /// One controller, and three brokers that may lead alone and uncleanly.
 fn with_brokers() -> Machines {
     let machines = Machines::new(1);
-    machines.boot(0, &[CLUSTER, "process.roles=controller"]);
-    (1..4).for_each(|machine| start_broker(&machines, machine));
+    (0..4).for_each(|machine| start_apart(&machines, machine));
     machines.until("all serve", || serving().len() == 4);
     machines.fill_topic(
         1,
@@ -314,11 +313,20 @@ fn with_brokers() -> Machines {
     machines
 }
 
-fn start_broker(machines: &Machines, machine: usize) {
-    machines.boot(
-        machine,
-        &[&format!("odradek.join={}", machines.controller(0)), "process.roles=broker"],
-    );
+/// Starts the first machine as the controller, or another as a broker.
+fn start_apart(machines: &Machines, machine: usize) {
+    let (role, listener) = match machine {
+        0 => ("controller", format!("CONTROLLER://{}", machines.controller(0))),
+        _ => ("broker", format!("PLAINTEXT://{}", machines.addr(machine))),
+    };
+    let settings = [
+        format!("node.id={}", machine + 1),
+        format!("process.roles={role}"),
+        format!("listeners={listener}"),
+        format!("controller.quorum.voters=1@{}", machines.controller(0)),
+        "controller.listener.names=CONTROLLER".to_owned(),
+    ];
+    machines.boot(machine, &settings.each_ref().map(String::as_str));
 }
 
 #[test]
@@ -330,7 +338,7 @@ fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log
     let logs = machines.logs(1);
     machines.kill(1);
     machines.remove(1, LOG);
-    (1..4).for_each(|machine| start_broker(&machines, machine));
+    (1..4).for_each(|machine| start_apart(&machines, machine));
     machines.until_in_sync(3);
     assert!((1..4).all(|it| machines.logs(it) == logs && machines.set_aside(it) == 0));
 }
@@ -341,8 +349,7 @@ fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() 
     let snapshots = [0, 1, 2, 3].map(|it| machines.world.back_up(machines.nodes[it]));
     let [other, _] = ["other", "real"].map(|value| {
         (0..4).for_each(|machine| machines.restore(machine, &snapshots[machine]));
-        machines.boot(0, &[CLUSTER, "process.roles=controller"]);
-        (1..4).for_each(|machine| start_broker(&machines, machine));
+        (0..4).for_each(|machine| start_apart(&machines, machine));
         machines.until_in_sync(3);
         machines.write(value, 2);
         (machines.logs(1), machines.back_up(1))
@@ -350,9 +357,9 @@ fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() 
     (2..4).for_each(|machine| machines.kill(machine));
     machines.restore(1, &other.1);
     machines.remove(1, LOG);
-    start_broker(&machines, 1);
+    start_apart(&machines, 1);
     machines.until_in_sync(1);
-    (2..4).for_each(|machine| start_broker(&machines, machine));
+    (2..4).for_each(|machine| start_apart(&machines, machine));
     machines.until_in_sync(3);
     assert!((2..4).all(|it| machines.logs(it) == other.0 && machines.set_aside(it) == 3));
 }
