@@ -23,6 +23,7 @@ use crate::testing::Client;
 
 mod addresses;
 mod defaults;
+mod histories;
 mod slips;
 
 thread_local! {
