@@ -14,24 +14,24 @@ use wire::msg::describe_facts::{
 };
 
 use super::{MetadataReplica, monotonic};
-use crate::peer::{Endpoint, Peers};
+use crate::peer::{Endpoint, Peer, Peers};
 
 /// The conflicts that this node is part of, by the id of the rejecting node, with the time of the last report.
 #[derive(Default)]
 pub(super) struct Conflicts(RefCell<BTreeMap<i32, (HistoryConflict, Duration)>>);
 
-/// Reports to the leader at `endpoint` that `node` has other metadata, which is committed up to `end`. The
+/// Reports to the leader that `node` has other metadata, which is committed up to `end`. The
 /// conflict lacks the leader's offset if that is Kafka's or an older node, or does not respond.
 pub(crate) async fn report(
     peers: &Peers,
-    (leader, endpoint): (BrokerId, &Endpoint),
+    (leader, peer): (BrokerId, &Peer),
     node: BrokerId,
     end: Offset,
 ) -> HistoryConflict {
     let own = HistoryConflict { leader: leader.0, leader_end: -1, node: node.0, node_end: end.0 };
     let (sections, conflicts) = (section::QUORUM, vec![own.clone()]);
     let request = DescribeFactsRequest { sections, conflicts, ..Default::default() };
-    let response = peers.call(endpoint, &request, TIMEOUT).await;
+    let response = peers.call(peer, &request, TIMEOUT).await;
     let facts = response.and_then(|frame| frame.read::<DescribeFactsResponse>());
     let known = facts.map(|it| it.quorum.conflicts).unwrap_or_default();
     known.into_iter().find(|it| it.node == own.node).unwrap_or(own)
@@ -41,7 +41,8 @@ impl MetadataReplica {
     /// Reports to a leader that this node rejects it.
     pub(super) async fn report_conflict(&self, leader: BrokerId, endpoint: &Endpoint) {
         let (peers, own) = (&self.core.peers.controllers, self.core.node.id);
-        self.note_conflict(report(peers, (leader, endpoint), own, self.committed_end()).await);
+        let peer = self.core.peers.node_at(leader, endpoint.clone());
+        self.note_conflict(report(peers, (leader, &peer), own, self.committed_end()).await);
     }
 
     /// Handles the report of a node that rejects this one as its leader.
