@@ -18,6 +18,7 @@
 
 mod apply;
 mod close;
+mod compare;
 mod fetcher;
 pub mod full_disk;
 mod join;
@@ -25,7 +26,7 @@ mod logs;
 mod memory;
 mod request;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use cold::BTreeMap;
@@ -39,6 +40,7 @@ use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
 use wire::client::ClientError;
 
+use self::compare::{Comparisons, Waiting};
 use self::join::{Join, Joins};
 use self::logs::Log;
 use crate::broker::BrokerCore;
@@ -65,6 +67,7 @@ enum FetchError {
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
     joins: Joins,
+    comparisons: Comparisons,
     /// The buffers for the responses of all these fetchers.
     frames: FramePool,
 }
@@ -77,17 +80,14 @@ struct FetcherTask {
     state: RefCell<Fetcher<Log>>,
     /// Signals that the set of partitions has changed.
     changed: Signal,
-    /// Whether a partition was served on the present connection, which then has reached the leader.
-    was_served: Cell<bool>,
-    /// Whether the last response has rejected a partition as a broker would that does not lead it.
-    was_rejected: Cell<bool>,
 }
 
 impl Followed {
     pub(crate) fn new(core: &Core) -> Self {
         let kept = core.node.config.core_memory(core.cores()).replica_frames_kept;
         let frames = FramePool::new(crate::core::size(kept));
-        Self { fetchers: RefCell::default(), joins: Joins::default(), frames }
+        let (fetchers, joins, comparisons) = Default::default();
+        Self { fetchers, joins, comparisons, frames }
     }
 
     /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
@@ -102,6 +102,15 @@ impl Followed {
         partition.become_follower(FollowerSpec { epoch });
         let is_replica = registered.replicas.contains(&core.node.id);
         let leader = registered.leader.filter(|_| is_replica);
+        let is_unproven = core.node.past.unproven.needs_comparison(key, partition.last_epoch());
+        match leader.filter(|_| is_unproven) {
+            Some(leader) => {
+                let (partition, registered) = (Rc::clone(partition), registered.clone());
+                self.comparisons.begin(core, Waiting { key, partition, leader, registered });
+            }
+            None => self.comparisons.forget(key),
+        }
+        let leader = leader.filter(|_| !is_unproven);
         let lane = leader.map(|leader| (leader, registered.isr.contains(&core.node.id)));
         for (other, fetcher) in &*self.fetchers.borrow() {
             if Some(*other) != lane {
@@ -127,6 +136,7 @@ impl Followed {
 
     /// Stops fetching a partition.
     pub(crate) fn forget(&self, core: &Core, key: PartitionKey) {
+        self.comparisons.forget(key);
         for fetcher in self.fetchers.borrow().values() {
             fetcher.handle(core.rt.now(), Event::Unfollow(key));
         }
@@ -143,9 +153,7 @@ impl FetcherTask {
             backoff_max: millis(config.replica_fetch_backoff_ms),
         }));
         let changed = Signal::default();
-        let (was_served, was_rejected) = (Cell::new(false), Cell::new(false));
-        let fetcher =
-            Rc::new(Self { leader, is_in_sync, state, changed, was_served, was_rejected });
+        let fetcher = Rc::new(Self { leader, is_in_sync, state, changed });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.run(core).await }).detach();
