@@ -1,5 +1,6 @@
 //! Expiry of unused transactional ids.
 
+use std::ops::Bound;
 use std::rc::Rc;
 
 use wire::record::transaction::TransactionRecord;
@@ -10,10 +11,14 @@ use super::{Now, Shard, Then};
 impl Shard {
     /// Deletes transactional ids that have no open transaction and whose newest record is older than
     /// `transactional.id.expiration.ms`. Later requests of their producers fail because the id is unknown.
-    pub fn expire_ids(&mut self, now: Now) {
+    ///
+    /// One call visits at most `count` ids behind `after`. It returns the last of them, or `None` if none was left.
+    pub fn expire_ids(&mut self, now: Now, after: Option<&str>, count: usize) -> Option<Rc<str>> {
         let oldest_ms = now.wall_ms.saturating_sub(self.settings.expiration_ms);
         let (mut ids, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (id, known) in &mut self.ids {
+        let (from, mut last) = (after.map_or(Bound::Unbounded, Bound::Excluded), None);
+        for (id, known) in self.ids.range_mut::<str, _>((from, Bound::Unbounded)).take(count) {
+            last = Some(id);
             let metadata = &known.metadata;
             let is_idle = metadata.partitions.is_empty() && !metadata.state.is_ending();
             if known.changing || !is_idle || metadata.update_ms > oldest_ms {
@@ -34,6 +39,7 @@ impl Shard {
         if !records.is_empty() {
             self.out.append(records, Then::Forget(ids));
         }
+        last.cloned()
     }
 
     /// Called when the write of tombstones for transactional ids has succeeded or failed.

@@ -88,7 +88,7 @@ pub(crate) async fn elect_leaderless(active: Rc<ActiveController>) {
 }
 
 /// Runs elections at every interval until `elect` has no more to do, in batches, so that other requests are
-/// served in between.
+/// served in between. Each batch searches all partitions.
 async fn elect_every(
     active: &ActiveController,
     interval: Duration,
@@ -101,7 +101,7 @@ async fn elect_every(
         }
         let batch =
             move |controller: &mut Controller, _: &mut Turn<'_>| elect(controller, ELECTIONS_MAX);
-        while !active.is_over() && active.propose_only(batch).await == Ok(true) {}
+        while !active.is_over() && active.propose_wide(batch).await == Ok(true) {}
     }
 }
 

@@ -47,14 +47,14 @@ fn unused_transactional_ids_expire() {
     let open = world.init("open");
     world.add("open", open, &[0]).expect("it is open");
     world.pass(Duration::from_secs(30));
-    world.shard.expire_ids(world.now);
+    world.shard.expire_ids(world.now, None, usize::MAX);
     world.pump();
     assert_eq!(world.shard.len(), 21);
     let used = world.init("id-7");
     world.pass(Duration::from_secs(29));
     world.at(world.now.at + Duration::from_secs(2));
     world.writes = false;
-    world.shard.expire_ids(world.now);
+    world.shard.expire_ids(world.now, None, usize::MAX);
     world.pump();
     assert!(world.under_way.len() > 1);
     // One batch of tombstones fails, so its ids stay.
@@ -63,7 +63,11 @@ fn unused_transactional_ids_expire() {
     world.pump();
     let left = world.shard.len();
     assert!((3..20).contains(&left), "{left}");
-    world.shard.expire_ids(world.now);
+    let (mut after, mut steps) = (None, 0);
+    while let Some(last) = world.shard.expire_ids(world.now, after.as_deref(), 2) {
+        (after, steps) = (Some(last), steps + 1);
+    }
+    assert_eq!(steps, left.div_ceil(2));
     world.pump();
     assert_eq!(world.shard.len(), 2);
     assert_eq!(world.add("id-3", used, &[0]), Err(TxnError::InvalidProducerIdMapping));

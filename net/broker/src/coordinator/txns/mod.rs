@@ -39,6 +39,7 @@ use crate::coordinator::CoordinatorCore;
 use crate::core::budgets::BudgetId;
 use crate::core::deadlines::millis;
 use crate::core::node::Node;
+use crate::core::walks::ITEMS_A_TURN;
 
 /// The transactional ids of one core.
 pub struct Transactions {
@@ -119,7 +120,13 @@ impl Hosted for Shard {
     }
 
     async fn expire_old(host: &Host<Self>) {
-        host.with(|shard, now| shard.expire_ids(host.for_expiry(now)));
+        let (mut after, mut pace) = (None::<Rc<str>>, host.rt.pace());
+        while let Some(last) = host.with(|shard, now| {
+            shard.expire_ids(host.for_expiry(now), after.as_deref(), ITEMS_A_TURN)
+        }) {
+            after = Some(last);
+            pace.visit(ITEMS_A_TURN).await;
+        }
     }
 
     fn broken_invariant(&self) -> Option<&str> {
