@@ -21,7 +21,9 @@ use crate::api::ApiCore;
 use crate::node::boot::{self, BootError, ExitCode};
 use crate::testing::Client;
 
+mod addresses;
 mod defaults;
+mod histories;
 mod slips;
 
 thread_local! {

@@ -30,6 +30,7 @@ pub(crate) mod offset_files;
 mod publish;
 mod publisher;
 mod queues;
+mod reach;
 pub mod read;
 mod register;
 mod reopen;
@@ -64,6 +65,8 @@ pub struct Broker {
     overtaken: Cell<Option<Image>>,
     /// Held while the map of partitions to cores is saved.
     saving: Mutex<()>,
+    /// Whether that map has changed since it was last saved.
+    has_unsaved_homes: Cell<bool>,
     /// Held while the cores delete partitions, and while a partition moves between cores.
     deleting: Mutex<()>,
     /// A random id, new for every registration.
@@ -108,6 +111,7 @@ impl Broker {
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();
+        core.rt.spawn("broker probes", reach::run(Rc::clone(&broker))).detach();
         Ok(broker)
     }
 
@@ -143,6 +147,7 @@ impl Broker {
             homes: RefCell::new(homes),
             overtaken: Cell::new(None),
             saving: Mutex::default(),
+            has_unsaved_homes: Cell::new(false),
             deleting: Mutex::default(),
             incarnation: Cell::new(incarnation),
             epoch: Cell::new(-1),

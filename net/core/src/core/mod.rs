@@ -8,6 +8,7 @@ pub mod authorizer;
 pub mod budgets;
 pub mod busyness;
 pub mod certificates;
+pub mod clock;
 pub mod deadlines;
 pub mod descriptors;
 pub mod events;
@@ -27,6 +28,7 @@ mod role;
 mod serve;
 pub mod telemetry;
 pub mod token_keys;
+pub mod unproven;
 pub mod walks;
 
 use std::cell::{Cell, RefCell};

@@ -30,6 +30,7 @@ use crate::core::quotas::Accounts;
 use crate::core::size;
 use crate::core::telemetry::Telemetry;
 use crate::core::token_keys::TokenKeys;
+use crate::core::unproven::Unproven;
 use logging::Loggers;
 
 /// The node's state that all cores share, set up before they start.
@@ -115,11 +116,12 @@ pub struct OtherDirs {
     pub offline: Vec<(String, Arc<str>)>,
 }
 
-/// What the node remembers for DescribeFacts. It is lost when the node stops.
+/// What the node knows of its past. It is lost when the node stops.
 #[derive(Debug, Default)]
 pub struct Past {
     pub events: Events,
     pub history: History,
+    pub unproven: Unproven,
 }
 
 /// What the node holds for its clients, within limits for all cores together.
@@ -138,6 +140,15 @@ impl Node {
     /// Whether the listener of that number is for controllers.
     pub(crate) fn is_for_controllers(&self, index: usize) -> bool {
         index >= self.listeners.len()
+    }
+
+    /// Whether this node advertises the host on any listener, or has it in `controller.quorum.voters`.
+    pub fn advertises(&self, host: &str) -> bool {
+        let listeners = self.listeners.iter().chain(&self.controller_listeners);
+        let as_voter = self.config.voters().iter().filter(|it| it.id == self.id.0);
+        let mut own =
+            listeners.map(|it| &it.advertised_host).chain(as_voter.map(|it| &it.address.host));
+        own.any(|it| it.eq_ignore_ascii_case(host))
     }
 
     /// Core 0's metadata, for the logins and limits of the schema registry's port. It stays empty on a node

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Fetch ─▶ the leader, or bootstrap servers in turn until one names it
-//!   first our last committed batch ─▶ [the same history?](super::history)
+//!   first our last batches ─▶ [the same history?](super::history)
 //!   records ─▶ append ─▶ durable ─▶ what is committed ─▶ image
 //!   diverging epoch ─▶ truncate        a snapshot instead ─▶ [`snapshot`](super::fetch_snapshot)
 //! ```
@@ -28,14 +28,19 @@ use wire::msg::fetch::{
 };
 use wire::primitives::Uuid;
 
+use super::conflict::Conflicts;
 use super::foreign::Foreign;
-use super::history::Dispute;
+use super::history::{Dispute, incarnation};
 use super::leader_address::{LeaderAddress, LeaderAddresses};
+use super::log::MetaLog;
+use super::proof::Proof;
+use super::replay::Replayed;
 use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
+use crate::core::Core;
 use crate::core::deadlines::millis;
-use crate::dirs::METADATA_TOPIC;
-use crate::peer::{Channel, Endpoint, PeerError, PeerResponse, Peers};
+use crate::dirs::{Dirs, METADATA_TOPIC};
+use crate::peer::{Channel, Endpoint, Occupant, Peer, PeerError, PeerResponse, Peers};
 
 /// This node's state as a follower of the metadata log.
 #[derive(Default)]
@@ -70,11 +75,21 @@ pub(super) struct FollowerState {
     pub(super) ended: Cell<bool>,
     /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
     pub(super) replayed_incarnation: Option<Uuid>,
+    pub(super) proof: Proof,
+    pub(super) conflicts: Conflicts,
 }
 
 impl FollowerState {
-    pub(super) fn new(replayed_incarnation: Option<Uuid>) -> Self {
-        Self { replayed_incarnation, ..Self::default() }
+    /// The state of a node that has just opened and replayed its log.
+    pub(super) async fn open(
+        core: &Core,
+        dirs: &Dirs,
+        log: &MetaLog,
+        replayed: &Replayed,
+    ) -> Result<Self, BootError> {
+        let proof = Proof::open(core, dirs, log, replayed).await?;
+        let replayed_incarnation = incarnation(replayed.loader.image(), core.node.id);
+        Ok(Self { replayed_incarnation, proof, ..Self::default() })
     }
 }
 
@@ -100,12 +115,10 @@ pub(super) enum FollowError {
     /// The leader lacks committed records, so it is not followed.
     #[error(
         "the controller at {endpoint} lacks metadata that this node has committed below offset \
-         {committed}, so it is not followed. If one of the two has elected itself on an empty or \
-         restored disk, or has joined such a node, stop that one, empty its log directories, and let \
-         it join again. Otherwise, if this node runs on a backup from when it was one of \
-         several voters, and has served no client since, stop it and move only __cluster_metadata-0 \
-         away. Only if that controller was restored and is all that is left of the quorum, stop it \
-         and run `odradek quorum recover` there"
+         {committed}, so it is not followed. One of the two runs on a restored or emptied disk, or has \
+         joined such a node. Keep the disks of both, and choose a history by \"Two histories\" in the \
+         manual. To give up this node's, stop it and move only __cluster_metadata-0 away; it then sets \
+         aside the records that the cluster lacks"
     )]
     OtherHistory { endpoint: Endpoint, committed: Offset },
     /// The response was damaged. None of it was kept, so this node can continue with the next
@@ -125,7 +138,7 @@ pub(super) enum FollowError {
 }
 
 impl FollowError {
-    /// Whether an election or a stopped controller explains the error. If that lasts,
+    /// Whether an election or a stopped or moved controller explains the error. If that lasts,
     /// [`contact`](super::contact) logs it.
     fn is_routine(&self) -> bool {
         matches!(
@@ -140,6 +153,7 @@ impl FollowError {
                 | Self::Peer(
                     PeerError::Unreachable { refused: true, .. }
                         | PeerError::Closed { .. }
+                        | PeerError::Misdirected(_)
                         | PeerError::Silent { .. }
                 )
         )
@@ -252,8 +266,10 @@ async fn run(replica: Rc<MetadataReplica>) {
         let outcome = follower.round().await;
         match &outcome {
             Err(FollowError::Peer(error)) => follower.connection_lost(error).await,
-            Err(FollowError::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
-            Err(FollowError::OtherHistory { .. }) => follower.replica.reject_leader().await,
+            Err(FollowError::NoLeader { .. }) => follower.not_led().await,
+            Err(FollowError::OtherHistory { endpoint, .. }) => {
+                follower.replica.reject_leader(endpoint).await
+            }
             _ => {}
         }
         let replica = &follower.replica;
@@ -293,7 +309,8 @@ async fn run(replica: Rc<MetadataReplica>) {
             Either::Right(_) => true,
         };
         // Back off further only after trying every controller: the next may be the new leader.
-        let has_tried_all = follower.fallbacks.is_multiple_of(replica.controllers().len().max(1));
+        let has_tried_all =
+            follower.fallbacks.is_multiple_of(replica.fallback_addresses().len().max(1));
         if !follower.doubts {
             backoff.reset();
         } else if has_tried_all {
@@ -381,8 +398,8 @@ struct Follower {
     replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
-    /// The epoch in which the leader on this connection has shown that it has this node's history.
-    compared: Option<LeaderEpoch>,
+    /// The epoch of the leader on this connection, and the offset up to which the two logs have been compared.
+    compared: Option<(LeaderEpoch, Offset)>,
     /// How often another controller was tried because the leader was unknown or silent. Selects the next one,
     /// round robin.
     fallbacks: usize,
@@ -393,18 +410,16 @@ struct Follower {
 impl Follower {
     /// Sends one Fetch request, and handles its response.
     async fn round(&mut self) -> Result<Round, FollowError> {
-        let endpoint = self.target().ok_or(FollowError::Nobody)?;
+        let target = self.target().ok_or(FollowError::Nobody)?;
         let replica = Rc::clone(&self.replica);
         // A hung node accepts connections but never responds, so stop if the leader changes.
         let known = replica.quorum.borrow().known();
-        let Some(channel) = replica.unless_moved(known, self.channel_to(&endpoint)).await else {
+        let Some(channel) = replica.unless_moved(known, self.channel_to(&target)).await else {
             return Ok(Round::News);
         };
         let channel = channel?;
-        let own = match self.compared == Some(known.epoch) {
-            true => None,
-            false => replica.batch_to_compare().await?,
-        };
+        let compared = self.compared.filter(|(epoch, _)| *epoch == known.epoch);
+        let own = replica.batch_to_compare(compared.map_or(Offset::ZERO, |(_, end)| end)).await?;
         let (epoch, wanted) = {
             // Take the `turn` lock, because a leader that has just resigned holds it while it updates its log
             // end.
@@ -462,7 +477,8 @@ impl Follower {
         let (Some(leader), Some(endpoint)) = (known.leader, replica.active_controller()) else {
             return;
         };
-        if self.doubts || *error.endpoint() != endpoint {
+        let is_misdirected = matches!(error, PeerError::Misdirected(_));
+        if self.doubts || is_misdirected || *error.endpoint() != endpoint.endpoint {
             return;
         }
         for wait in [Duration::ZERO, BETWEEN_REFUSALS] {
@@ -477,13 +493,17 @@ impl Follower {
 
     /// Handles a controller that reports no leader in this epoch. If that controller was the leader, its
     /// process has restarted too quickly for this node to see a refused connection.
-    async fn not_led_by(&self, endpoint: &Endpoint) {
+    async fn not_led(&self) {
         let known = self.replica.quorum.borrow().known();
         if let Some(leader) = known.leader
-            && self.replica.active_controller().as_ref() == Some(endpoint)
+            && self.channel.as_ref().is_some_and(|it| self.is_to_leader(it))
         {
             self.leader_gone(leader, known.epoch).await;
         }
+    }
+
+    fn is_to_leader(&self, channel: &Channel) -> bool {
+        self.replica.active_controller().is_some_and(|leader| channel.leads_to(&leader))
     }
 
     /// Reports that the leader's process has exited, so that an election may start at once.
@@ -496,31 +516,52 @@ impl Follower {
         }
     }
 
-    fn target(&mut self) -> Option<Endpoint> {
+    fn target(&mut self) -> Option<Peer> {
         if !self.doubts
             && let Some(leader) = self.replica.active_controller()
         {
             return Some(leader);
         }
-        let servers = self.replica.controllers();
+        let servers = self.replica.fallback_addresses();
         let server = servers.get(self.fallbacks % servers.len().max(1)).cloned();
         self.fallbacks += 1;
-        server
+        server.map(|it| self.replica.core.peers.any_node_at(it))
     }
 
-    async fn channel_to(&mut self, endpoint: &Endpoint) -> Result<Rc<Channel>, FollowError> {
+    async fn channel_to(&mut self, target: &Peer) -> Result<Rc<Channel>, FollowError> {
         let known = self.channel.take();
-        let known = known.filter(|known| known.endpoint() == endpoint && !known.is_broken());
+        let known = known.filter(|known| known.leads_to(target) && !known.is_broken());
         let channel = match known {
             Some(known) => known,
             None => {
                 self.compared = None;
                 let timeout = self.replica.core.node.config.controller_quorum_request_timeout_ms;
-                Rc::new(self.peers.open(endpoint, millis(timeout)).await?)
+                let opened = self.peers.open(target, millis(timeout)).await;
+                Rc::new(opened.map_err(|error| self.explain(error))?)
             }
         };
         self.channel = Some(Rc::clone(&channel));
         Ok(channel)
+    }
+
+    /// Decides whether a node of another cluster at a controller's address points to a mistake. It does not if
+    /// this node has metadata, and a name that may be outdated has led there.
+    fn explain(&self, error: PeerError) -> FollowError {
+        match error {
+            PeerError::Misdirected(it)
+                if it.found == Occupant::OtherCluster
+                    && !(it.is_alias && self.replica.end().0 > 0) =>
+            {
+                self.other_cluster(&it.endpoint)
+            }
+            error => error.into(),
+        }
+    }
+
+    fn other_cluster(&self, endpoint: &Endpoint) -> FollowError {
+        self.replica.note_foreign_controller(endpoint);
+        let cluster_id = self.replica.core.node.cluster_id.clone();
+        FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id }
     }
 
     /// Handles a Fetch response. `epoch` is the epoch in which the request was sent, and `own` the batch
@@ -538,11 +579,7 @@ impl Follower {
         let response = frame.read::<FetchResponse<'_>>()?;
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
-            ErrorCode::INCONSISTENT_CLUSTER_ID => {
-                replica.note_foreign_controller(endpoint);
-                let cluster_id = replica.core.node.cluster_id.clone();
-                return Err(FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id });
-            }
+            ErrorCode::INCONSISTENT_CLUSTER_ID => return Err(self.other_cluster(endpoint)),
             code => return Err(rejected(code)),
         }
         let part = response.responses.first().and_then(|topic| topic.partitions.first());
@@ -570,8 +607,7 @@ impl Follower {
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::UNKNOWN_LEADER_EPOCH
             | ErrorCode::NOT_LEADER_OR_FOLLOWER
-                if leader.is_some() && replica.active_controller().as_ref() != Some(endpoint)
-                    || now != epoch =>
+                if leader.is_some() && !self.is_to_leader(channel) || now != epoch =>
             {
                 self.doubts = false;
                 return Ok(Round::News);
@@ -586,11 +622,12 @@ impl Follower {
             return Err(replica.other_history(endpoint));
         }
         if let Some(own) = own {
-            self.compared = replica.compare(endpoint, epoch, &own, &part).await?.then_some(epoch);
+            let is_kept = replica.compare(endpoint, epoch, &own, &part).await?;
+            self.compared = is_kept.then_some((epoch, own.next_offset()));
             return Ok(Round::News);
         }
         // After a truncation the log ends with another batch.
-        self.compared = (part.diverging_epoch.epoch < 0).then_some(epoch);
+        self.compared = (part.diverging_epoch.epoch < 0).then_some((epoch, Offset(i64::MAX)));
         self.follow(follows.expect("checked"), epoch, channel, &frame, &part).await?;
         Ok(Round::Followed)
     }

@@ -2,30 +2,31 @@
 //! one partition on brokers 1 to 3.
 
 use super::*;
-use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Whole};
+use crate::controller::notes::Note;
+use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Unproven, Whole};
 use crate::controller::recovery::{Integrity, LogEnd};
 use crate::cores::PartitionKey;
 
 impl World {
-    fn replicated(min_isr: &str) -> Self {
+    pub(super) fn replicated(min_isr: &str) -> Self {
         let mut world = Self::new(3);
         let configs = vec![("min.insync.replicas".to_owned(), Some(min_isr.to_owned()))];
         world.create(vec![NewTopic { configs, ..assigned("t", &[(0, &[1, 2, 3])]) }]);
         world
     }
 
-    fn fail_over(&mut self) {
+    pub(super) fn fail_over(&mut self) {
         let committed = Loader::new(self.controller.image().clone());
         let (options, next) = (self.controller.options.clone(), self.controller.next_offset());
         let activated = Controller::activate(self.now, options, &committed, next, &[]);
         self.controller = activated.expect("known features").0;
     }
 
-    fn send(&mut self, beat: &Heartbeat) {
+    pub(super) fn send(&mut self, beat: &Heartbeat) {
         self.turn(|c, turn| c.heartbeat(turn, beat)).outcome.expect("registered");
     }
 
-    fn shut_down(&mut self, id: i32) {
+    pub(super) fn shut_down(&mut self, id: i32) {
         self.send(&Heartbeat { want_fence: true, ..self.beat(id) });
     }
 
@@ -64,7 +65,7 @@ impl World {
         drop(self.controller.decide(vec![record.into()], ()));
     }
 
-    fn leader(&self) -> Option<i32> {
+    pub(super) fn leader(&self) -> Option<i32> {
         self.partition("t", 0).leader.map(|id| id.0)
     }
 
@@ -157,6 +158,20 @@ fn a_whole_log_needs_no_second_one_and_a_suspect_log_does() {
         assert_eq!(world.restart(1, (0, 10), integrity), None);
         assert_eq!(world.restart(2, (0, 20), Crashed), Some(2));
     }
+}
+
+#[test]
+fn a_log_that_may_be_of_another_history_leads_only_as_the_last_copy() {
+    let is_noted = |world: &World| Note::UnprovenLeader.is_set(world.controller.image());
+    for integrity in [Unproven, OldCopy] {
+        let mut world = after_blackout("2");
+        assert_eq!(world.restart(1, (7, 99), integrity), None);
+        assert_eq!((world.restart(2, (0, 20), Crashed), is_noted(&world)), (Some(2), false));
+    }
+    let mut world = World::replicated("1");
+    [2, 3, 1].into_iter().for_each(|id| world.shut_down(id));
+    assert_eq!(world.restart(2, (0, 10), Crashed), None);
+    assert_eq!((world.restart(1, (0, 20), Unproven), is_noted(&world)), (Some(1), true));
 }
 
 #[test]

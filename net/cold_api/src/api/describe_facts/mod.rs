@@ -26,7 +26,8 @@ use futures_util::future::{Either, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
-    IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, UnreachableBroker,
+    section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
@@ -65,7 +66,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let until = began + timeout / 4 * 3;
     let (mut dirs, quorum, ages_ms) = join3(
         volumes(cx, wants(section::DIRS), until),
-        quorum(cx, wants(section::QUORUM), until),
+        quorum(cx, wants(section::QUORUM), &request.conflicts, until),
         replicas::ages(&viewer, positions, until),
     )
     .await;
@@ -230,11 +231,18 @@ async fn by<T>(cx: &Cx, until: Instant, work: impl Future<Output = T>) -> Option
     }
 }
 
-async fn quorum(cx: &Cx, is_wanted: bool, until: Instant) -> Option<QuorumFacts> {
+async fn quorum(
+    cx: &Cx,
+    is_wanted: bool,
+    reported: &[HistoryConflict],
+    until: Instant,
+) -> Option<QuorumFacts> {
     if !is_wanted {
         return None;
     }
-    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts)).await?.ok()?.map(|facts| *facts)
+    // A report makes `odradek status` fail, so only nodes may send one.
+    let conflict = reported.first().filter(|_| cx.is_node()).cloned();
+    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts(conflict))).await?.ok()?.map(|facts| *facts)
 }
 
 async fn gather(
@@ -351,6 +359,12 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
     });
     let replay_cache_failure = core.node.kerberos().find_map(|it| it.replay_cache_failure());
     let states = core.node.resources.budgets.states();
+    let unreachable =
+        core.node.probes.reaches.unreachable().into_iter().map(|(id, error)| UnreachableBroker {
+            broker_id: id.0,
+            error: replicas::short(&error),
+        });
+    let slowest = core.rt.slowest_dir();
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: core.node.cluster_id.clone(),
@@ -368,6 +382,9 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         listener_rejecting_users: config.listener_rejecting_users().map(str::to_owned),
         listener_admitting_users: config.listener_admitting_users().map(str::to_owned),
         budgets: states.iter().map(|state| budgets::describe(state, may_alter)).collect(),
+        unreachable: unreachable.collect(),
+        sync_us: slowest.as_ref().map_or(-1, |(_, time)| number(time.as_micros())),
+        sync_dir: slowest.map(|(path, _)| path.to_string_lossy().into_owned()).unwrap_or_default(),
     }
 }
 
