@@ -38,6 +38,11 @@ fn bugs_that_only_full_budgets_show_are_found() {
     find(&Plant::OF_PRESSURE, Options { is_under_pressure: true, ..Options::new(3, 0) });
 }
 
+#[test]
+fn bugs_that_pods_meet_are_found() {
+    find(&Plant::OF_PODS, Options { has_pods: true, ..Options::new(3, 0) });
+}
+
 /// `.ci/long slow` plants every bug, also those whose runs take long.
 fn is_slow_run() -> bool {
     std::env::var_os("ODRADEK_SLOW").is_some()
@@ -148,6 +153,8 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::SharedBudget | Plant::KeptFrames => Some("progress"),
         Plant::OvertakenRequests => Some("order"),
         Plant::UncountedChunks => Some("memory"),
+        Plant::UncheckedPeers | Plant::UnreachedLeaders => Some("liveness"),
+        Plant::UncomparedReplicas => Some("replicas"),
         _ => None,
     }
 }

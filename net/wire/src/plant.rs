@@ -130,6 +130,12 @@ pub enum Plant {
     OvertakenRequests,
     /// An idle partition keeps its last chunk after the cache has stopped counting it.
     UncountedChunks,
+    /// A node believes whichever node responds at an address.
+    UncheckedPeers,
+    /// Heartbeats do not report which brokers are reachable, so any live broker may lead.
+    UnreachedLeaders,
+    /// A replica that may be of another history follows without a comparison.
+    UncomparedReplicas,
 }
 
 impl Plant {
@@ -174,6 +180,10 @@ impl Plant {
 
     /// Bugs that runs with an operator show.
     pub const OF_OPERATORS: [Self; 3] = [Self::SecondCluster, Self::EarlyRetention, Self::FullIsr];
+
+    /// Bugs that runs with pods show.
+    pub const OF_PODS: [Self; 3] =
+        [Self::UncheckedPeers, Self::UnreachedLeaders, Self::UncomparedReplicas];
 
     /// Bugs that show only when memory budgets are full.
     pub const OF_PRESSURE: [Self; 4] =
@@ -265,6 +275,9 @@ impl fmt::Display for Plant {
             Self::KeptFrames => "kept-frames",
             Self::OvertakenRequests => "overtaken-requests",
             Self::UncountedChunks => "uncounted-chunks",
+            Self::UncheckedPeers => "unchecked-peers",
+            Self::UnreachedLeaders => "unreached-leaders",
+            Self::UncomparedReplicas => "uncompared-replicas",
         })
     }
 }

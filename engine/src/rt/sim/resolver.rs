@@ -39,7 +39,7 @@ impl World {
         self.shared.name_service.borrow_mut().hosts.insert(host.to_owned(), addresses.to_vec());
     }
 
-    /// Gives a node a table of its own, as a cache with old records does. It replaces the world's table.
+    /// Gives a node a table of its own, as a cache with old records does. No other name exists for it.
     pub fn set_hosts_of(&self, node: NodeId, hosts: &[(&str, IpAddr)]) {
         let hosts = hosts.iter().map(|(host, ip)| ((*host).to_owned(), vec![*ip])).collect();
         self.shared.name_service.borrow_mut().own_hosts.insert(node, hosts);
@@ -64,11 +64,12 @@ impl Core {
         let (options, lookups) = service.nodes.entry(self.node()).or_default();
         *lookups += 1;
         let ResolverOptions { delay, fails } = *options;
-        let hosts = service.own_hosts.get(&self.node()).unwrap_or(&service.hosts);
-        let result = match hosts.get(lookup.host()) {
+        let own = service.own_hosts.get(&self.node());
+        let result = match own.unwrap_or(&service.hosts).get(lookup.host()) {
             _ if fails => Err("temporary failure in name resolution".to_owned()),
             Some(ips) => Ok(ips.iter().map(|ip| SocketAddr::new(*ip, 0)).collect()),
             None if lookup.host() == "localhost" => Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]),
+            None if own.is_some() => Ok(Vec::new()),
             None => Err("name or service not known".to_owned()),
         };
         self.call_after(delay, move |_| lookup.finish(result));

@@ -11,6 +11,7 @@ use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
 use replication::streak::Streak;
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::Broker;
@@ -36,7 +37,7 @@ impl Broker {
             offline_directories: self.failed_directories(),
             cordoned_directories: Some(self.homes.borrow().cordoned()),
             log_ends,
-            probed: Some(reaches.probed()),
+            probed: (!self.core.rt.planted(Plant::UnreachedLeaders)).then(|| reaches.probed()),
         };
         let reply = ControllerLink::of(&self.core.controller).heartbeat(beat).await?;
         reaches.note_own(reply.reachability.as_ref());

@@ -20,6 +20,7 @@ use engine::rt::Instant;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::plant::Plant;
 
 use super::connect::resolves_elsewhere;
 use super::{Channel, Endpoint, PeerError};
@@ -164,9 +165,13 @@ impl Channel {
             called_host: Some(&peer.endpoint.host),
             ..greeting()
         };
+        let request = if self.rt.planted(Plant::UncheckedPeers) { greeting() } else { request };
         self.send_in(GREETING_VERSION, &request).await?;
         let frame = self.receive().await?;
         let response = frame.read::<ApiVersionsResponse<'_>>()?;
+        if self.rt.planted(Plant::UncheckedPeers) {
+            return self.learn(&response);
+        }
         let is_name = peer.endpoint.host.parse::<IpAddr>().is_err();
         let id = (response.node_id >= 0).then_some(BrokerId(response.node_id));
         self.responder.set(Responder {
@@ -190,6 +195,7 @@ impl Channel {
     pub(super) async fn confirm(&self) -> Result<(), PeerError> {
         let peer = self.peer();
         let can_compare = self.versions().serves(ApiKey::Produce)
+            && !self.rt.planted(Plant::UncheckedPeers)
             && self.versions().of::<ApiVersionsRequest<'_>>().is_ok_and(|it| it >= KIP_1242);
         let Some(id) = peer.id.filter(|_| self.node_id().is_none() && can_compare) else {
             return Ok(());

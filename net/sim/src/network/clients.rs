@@ -381,7 +381,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const TRANSACTION_INTERVAL: Duration = Duration::from_secs(3);
 const BACKOFF: Duration = Duration::from_millis(200);
 /// How long a step of a transaction is repeated.
-const STEP_MAX: Duration = Duration::from_secs(3);
+const STEP_MAX: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that any pod can serve from its memory.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);

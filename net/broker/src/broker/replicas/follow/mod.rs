@@ -39,6 +39,7 @@ use replication::cores::PartitionKey;
 use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
 use wire::client::ClientError;
+use wire::plant::Plant;
 
 use self::compare::{Comparisons, Waiting};
 use self::join::{Join, Joins};
@@ -102,7 +103,8 @@ impl Followed {
         partition.become_follower(FollowerSpec { epoch });
         let is_replica = registered.replicas.contains(&core.node.id);
         let leader = registered.leader.filter(|_| is_replica);
-        let is_unproven = core.node.past.unproven.needs_comparison(key, partition.last_epoch());
+        let is_unproven = core.node.past.unproven.needs_comparison(key, partition.last_epoch())
+            && !core.rt.planted(Plant::UncomparedReplicas);
         match leader.filter(|_| is_unproven) {
             Some(leader) => {
                 let (partition, registered) = (Rc::clone(partition), registered.clone());
