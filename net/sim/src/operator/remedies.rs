@@ -14,9 +14,9 @@ use super::Run;
 use super::commands::BROKER;
 use super::machines::Standing;
 use super::site::{Command, id_of};
-use super::truth::bytes_of;
 use crate::history::operator::PartitionName;
 use crate::history::tier::{PREFIX, parse};
+use crate::record::bytes_of;
 
 impl Run {
     /// Why the cluster is not healthy. This does not rely on the verdict of `status`.
