@@ -14,6 +14,7 @@ use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::clock::{Judge, origin_of};
 use crate::core::deadlines::millis;
+use crate::peer::{Peer, Peers};
 use crate::quorum::MetadataReplica;
 
 /// Sets the first checked time. That must happen before this node can write a metadata record.
@@ -21,7 +22,7 @@ pub(super) fn begin(core: &Core, newest_record_ms: Option<i64>) -> Judge {
     let now = core.rt.now();
     let newest_record = newest_record_ms.map(|it| origin_of(now, it));
     let judge = Judge::new(now, origin_of(now, core.rt.wall_ms()), newest_record);
-    core.node.clock().set(judge.checked());
+    core.node.past.clock.set(judge.checked());
     judge
 }
 
@@ -44,14 +45,14 @@ pub(super) async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mu
             backoff.reset();
             request_at = core.rt.now();
         } else if ticks_in_doubt > TICKS_FOR_RECORDS && core.rt.now() >= request_at {
-            others.extend(request_clocks(&core).await);
+            others.extend(request_clocks(&core, &replica).await);
             // A contradiction must be renewed before the wait ends.
             request_at = core.rt.now() + backoff.pause().min(wait / 4);
             backoff.grow();
         }
         let (now, others) = (core.rt.now(), others.into_values().collect::<Vec<_>>());
         judge.judge(now, origin_of(now, core.rt.wall_ms()), &others, wait);
-        core.node.clock().set(judge.checked());
+        core.node.past.clock.set(judge.checked());
         match judge.held_back_ms() {
             Some(ahead_ms) if !is_held_back && ticks_in_doubt > TICKS_FOR_RECORDS => {
                 is_held_back = true;
@@ -71,21 +72,25 @@ pub(super) async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mu
     }
 }
 
-/// The origins of the clocks of a few brokers.
-async fn request_clocks(core: &BrokerCore) -> Vec<(BrokerId, i64)> {
-    let image = core.image();
+/// The origins of the clocks of a few controllers and brokers.
+async fn request_clocks(core: &BrokerCore, replica: &MetadataReplica) -> Vec<(BrokerId, i64)> {
+    let (peers, image) = (&core.peers, core.image());
     // A controller-only node may lack the credentials for brokers.
     let brokers = image.brokers().iter().filter(|_| core.node.config.roles().broker);
-    let brokers = brokers.filter(|it| !it.fenced && it.id != core.node.id).take(NODES_MAX);
-    join_all(brokers.map(|it| request_clock(core, it.id))).await.into_iter().flatten().collect()
+    let brokers = brokers.filter(|it| !it.fenced && it.id != core.node.id);
+    let brokers = brokers.filter_map(|it| Some((&peers.brokers, peers.broker_endpoint(it.id)?)));
+    let controllers =
+        replica.controllers().into_iter().map(|it| (&peers.controllers, peers.any_node_at(it)));
+    let nodes = controllers.take(NODES_MAX).chain(brokers.take(NODES_MAX));
+    let clocks = join_all(nodes.map(async |(peers, at)| request_clock(core, peers, &at).await));
+    clocks.await.into_iter().flatten().collect()
 }
 
 /// `None` unless another node of this cluster responds. Kafka's nodes do not serve the request.
-async fn request_clock(core: &BrokerCore, broker: BrokerId) -> Option<(BrokerId, i64)> {
+async fn request_clock(core: &Core, peers: &Peers, at: &Peer) -> Option<(BrokerId, i64)> {
     let request = DescribeFactsRequest { sections: section::NODE, ..Default::default() };
     // A connection of its own, because a failure in a shared pool would delay other requests.
-    let channel =
-        core.peers.brokers.open(&core.peers.broker_endpoint(broker)?, TIMEOUT).await.ok()?;
+    let channel = peers.open(at, TIMEOUT).await.ok()?;
     let facts: DescribeFactsResponse = channel.call(&request, TIMEOUT).await.ok()?.read().ok()?;
     let (id, node) = (BrokerId(facts.node_id), facts.node);
     (id != core.node.id && node.cluster_id == core.node.cluster_id && node.clock_ms > 0)

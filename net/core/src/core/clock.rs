@@ -10,7 +10,6 @@ use std::time::Duration;
 use engine::rt::{Instant, Rt};
 
 use super::Core;
-use super::node::Node;
 
 /// The checked time, which core 0 sets and all cores read.
 #[derive(Debug)]
@@ -50,21 +49,15 @@ impl Clock {
     }
 }
 
-impl Node {
-    pub fn clock(&self) -> &Clock {
-        &self.past.history.1
-    }
-}
-
 impl Core {
     /// See [`Clock::expiry_ms`].
     pub fn expiry_ms(&self) -> i64 {
-        self.node.clock().expiry_ms(&self.rt)
+        self.node.past.clock.expiry_ms(&self.rt)
     }
 
     /// See [`Clock::stamp_ms`].
     pub fn stamp_ms(&self) -> i64 {
-        self.node.clock().stamp_ms(self.rt.now(), self.rt.wall_ms())
+        self.node.past.clock.stamp_ms(self.rt.now(), self.rt.wall_ms())
     }
 }
 

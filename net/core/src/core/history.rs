@@ -13,7 +13,7 @@ use super::events::NAME_BYTES_MAX;
 
 /// The samples of a node.
 #[derive(Debug, Default)]
-pub struct History(Mutex<Series>, pub(super) super::clock::Clock);
+pub struct History(Mutex<Series>);
 
 #[derive(Debug, Default)]
 struct Series {

@@ -20,6 +20,7 @@ use crate::calls::share_partitions::SessionCount;
 use crate::core::budgets::Budgets;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::clock::Clock;
 use crate::core::events::Events;
 use crate::core::fetch_slots::FetchSlots;
 use crate::core::history::History;
@@ -119,6 +120,8 @@ pub struct OtherDirs {
 /// What the node knows of its past. It is lost when the node stops.
 #[derive(Debug, Default)]
 pub struct Past {
+    /// The time that it has checked.
+    pub clock: Clock,
     pub events: Events,
     pub history: History,
     pub unproven: Unproven,
