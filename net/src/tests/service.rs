@@ -175,6 +175,20 @@ fn a_leader_that_its_followers_cannot_reach_hands_over_without_a_loss() {
 }
 
 #[test]
+fn a_leader_hands_over_although_the_open_connections_of_the_probes_still_work() {
+    let mut three = Three::start(6, "2");
+    three.restart(1);
+    three.until("it has caught up", 20, |it| it.partition().0 != 1 && it.missing(1).is_empty());
+    let (_, epoch, _) = three.partition();
+    three.world.set_host("broker1", &[]);
+    three.until("it leads, and hands over", 20, |it| it.partition().1 >= epoch + 2);
+    let (leader, _, in_sync) = three.partition();
+    assert!(leader != 1 && in_sync == 3, "{:?}", three.partition());
+    three.world.run_for(SECOND);
+    assert_eq!(three.write(leader).0, ErrorCode::NONE);
+}
+
+#[test]
 fn a_controller_with_a_slow_disk_resigns_unless_all_disks_are_slow() {
     let three = Three::start(4, "2");
     let (slow, _) = three.controller().expect("there is one");

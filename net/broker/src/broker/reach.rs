@@ -2,6 +2,8 @@
 //!
 //! A probe is an ApiVersions request, which waits for no memory and no disk. Each broker gets one
 //! connection that is kept, so a broker that is merely busy or at its connection limit still responds.
+//! But an open connection survives the loss of a name, and many changes of a firewall. So while a fetcher
+//! cannot connect, the probe needs a new connection too.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -59,7 +61,9 @@ async fn keep_probing(broker: &Broker, id: BrokerId, epoch: i64) {
     let mut channel = None;
     while !core.is_draining() {
         let (began, before) = (monotonic(core), prober.reach());
-        let outcome = probe(core, id, channel.take(), prober.timeout()).await;
+        let needs_new = core.node.probes.reaches.take_connecting(id);
+        let kept = channel.take().filter(|_| !needs_new);
+        let outcome = probe(core, id, kept, prober.timeout()).await;
         let pause = match outcome {
             Ok(_) => prober.succeeded(),
             Err(_) => prober.failed(began, monotonic(core)),

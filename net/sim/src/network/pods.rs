@@ -233,7 +233,7 @@ const GRACE: Duration = Duration::from_secs(8);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// The chart's settings, and short timeouts, so that little idle time has to be simulated.
-const SETTINGS: [&str; 11] = [
+const SETTINGS: [&str; 12] = [
     "odradek.cluster=true",
     "listeners=PLAINTEXT://:9092",
     "inter.broker.listener.name=PLAINTEXT",
@@ -244,6 +244,8 @@ const SETTINGS: [&str; 11] = [
     "metadata.max.idle.interval.ms=20000",
     "transaction.state.log.num.partitions=2",
     "log.cleaner.dedupe.buffer.size=1048576",
+    // Replicas are compared batch by batch, and each would compact at its own time.
+    "log.cleaner.min.compaction.lag.ms=31536000000",
     // Then the segments show which records a disk has.
     "odradek.journal.bytes=0",
 ];

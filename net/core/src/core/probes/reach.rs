@@ -1,10 +1,10 @@
 //! Which other brokers this broker [reaches](replication::reach), and which do not reach it.
 //!
-//! Core 0 writes this. Heartbeats, the health checks and DescribeFacts read it.
+//! Core 0 writes the results. Heartbeats, the health checks and DescribeFacts read it.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 use replication::reach::{Probed, Reach, Reachability};
 
@@ -16,6 +16,8 @@ pub struct Reaches(Mutex<State>);
 struct State {
     /// By broker id and epoch, with the error of the last probe if that has failed.
     probed: BTreeMap<(BrokerId, i64), (Reach, String)>,
+    /// The brokers to which a fetcher has begun to connect, without success so far.
+    connecting: BTreeSet<BrokerId>,
     unreached_by: Vec<BrokerId>,
     /// Whether all other brokers have reached this one, and it has not been unreachable since.
     is_proven: bool,
@@ -35,6 +37,16 @@ impl Reaches {
 
     pub fn is_probed(&self, broker: BrokerId, epoch: i64) -> bool {
         self.state().probed.contains_key(&(broker, epoch))
+    }
+
+    /// Notes that a fetcher begins to connect to a broker.
+    pub fn note_connecting(&self, broker: BrokerId) {
+        self.state().connecting.insert(broker);
+    }
+
+    /// Removes that note, and returns whether there was one.
+    pub fn take_connecting(&self, broker: BrokerId) -> bool {
+        self.state().connecting.remove(&broker)
     }
 
     /// The results for a heartbeat.

@@ -86,8 +86,11 @@ impl FetcherTask {
 
     /// Fetches on one connection until there is nothing to follow, or another connection is needed.
     async fn connect_and_fetch(&self, core: &Rc<BrokerCore>) -> Result<(), FetchError> {
+        let reaches = &core.node.probes.reaches;
+        reaches.note_connecting(self.leader);
         let mut connection =
             LeaderConnection { channel: self.connect(core).await?, syncs: FuturesUnordered::new() };
+        reaches.take_connecting(self.leader);
         let _fetching = Fetching::begin(&core.node);
         self.handle(core.rt.now(), Event::Connected);
         while !core.peers.is_outdated(&connection.channel) {
