@@ -183,8 +183,8 @@ impl Run {
         }
         let both = [BROKER_PORT, CONTROLLER_PORT];
         let ports = *self.rng.pick(&[&both[..1], &both[..1], &both[1..], &both[..]]);
-        let firewall = *self.rng.pick(&[Firewall::Drops, Firewall::Drops, Firewall::Rejects]);
-        self.hit(&[pod], is_for_one);
+        let firewall = *self.rng.pick(&[Firewall::Drops, Firewall::DropsNew, Firewall::Rejects]);
+        self.hit(&[pod], is_for_one || firewall == Firewall::DropsNew);
         let names: Vec<_> = callers.iter().map(|it| self.name(*it)).collect();
         let (name, names) = (self.name(pod), names.join(" and "));
         self.announce(format!("the ports {ports:?} of {name} close to {names}: {firewall:?}"));

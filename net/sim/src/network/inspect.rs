@@ -18,8 +18,9 @@ use crate::record::{bytes_of, records_in};
 
 impl Run {
     /// Collects what the commands collect, beginning at any pod that serves.
-    fn survey(&mut self, release: usize) -> Option<Survey> {
-        let via = self.shuffled(release).into_iter().find(|it| self.pods[*it].node.is_ready())?;
+    fn survey(&self, release: usize) -> Option<Survey> {
+        let ready = self.releases[release].pods.clone().filter(|it| self.pods[*it].node.is_ready());
+        let via = ready.min_by_key(|_| self.world.random_u64())?;
         self.terminal().survey(self.address(via)?)
     }
 
@@ -50,7 +51,7 @@ impl Run {
     }
 
     /// Why a cluster is not healthy. This does not rely on the verdict of `status`.
-    fn illness(&mut self, release: usize) -> Option<String> {
+    fn illness(&self, release: usize) -> Option<String> {
         let pods = self.releases[release].pods.clone();
         if let Some(pod) = pods.clone().find(|it| !self.pods[*it].node.is_ready()) {
             return Some(format!("{} does not serve", self.name(pod)));
@@ -132,7 +133,7 @@ impl Run {
     }
 
     /// Compares the disks of the replicas in each ISR.
-    pub(super) fn inspect_replicas(&mut self) -> Option<()> {
+    pub(super) fn inspect_replicas(&self) -> Option<()> {
         let survey = self.survey(OWN)?;
         for (topic, it) in survey.partitions() {
             let at = PartitionName::new(&topic.name, it.index);
@@ -197,7 +198,7 @@ impl Run {
         Some(())
     }
 
-    fn survey_if_well(&mut self) -> Option<Survey> {
+    fn survey_if_well(&self) -> Option<Survey> {
         let survey = self.survey(OWN)?;
         let status = Status::of(&survey, &Ages::new(), self.world.client_rt().wall_ms());
         let verdict = if status.is_well() { "well" } else { "not well" };

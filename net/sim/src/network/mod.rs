@@ -29,6 +29,7 @@ use replication::fact::Fact;
 use wire::msg::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
+use wire::plant::Plant;
 
 use self::clients::{PARTITIONS, Shared, TOPIC};
 use self::names::Names;
@@ -47,6 +48,8 @@ pub(crate) fn run(seed: u64, options: Options) -> Outcome {
 }
 
 struct Run {
+    /// Draws the faults. What depends on timing uses the world's numbers, so that a change to the product
+    /// seldom changes the faults of a seed.
     rng: Rng,
     world: Rc<World>,
     site: Site,
@@ -67,6 +70,8 @@ struct Run {
 struct Site {
     has_proxies: bool,
     has_neighbor: bool,
+    /// One episode in this many ends with a restore of all volumes.
+    restore_one_in: u64,
     /// How late a pod's name service is at most.
     lateness_max: Duration,
     /// How many of eight new pods get an address that another pod has had, if one is free.
@@ -95,6 +100,8 @@ impl Run {
         let site = Site {
             has_proxies: rng.one_in(5),
             has_neighbor: rng.one_in(3),
+            // Only a restore exposes this bug.
+            restore_one_in: if options.plant == Some(Plant::UncomparedReplicas) { 1 } else { 4 },
             lateness_max: Duration::from_secs(*rng.pick(&[0, 2, 6, 12, 30])),
             reuse_in_eight: *rng.pick(&[0, 4, 7, 7]),
         };
@@ -130,7 +137,7 @@ impl Run {
         for _ in 0..EPISODES {
             let first_record = self.shared.settled_records();
             self.begin_episode();
-            if self.rng.one_in(4) {
+            if self.rng.one_in(self.site.restore_one_in) {
                 self.plan_snapshots();
             }
             self.disturb()?;

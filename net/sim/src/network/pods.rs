@@ -179,7 +179,7 @@ impl Run {
         ];
         let settings = SETTINGS.iter().map(|it| (*it).to_owned()).chain(own).collect();
         self.pods[pod].node.configure(settings);
-        self.pods[pod].node.start(if self.rng.one_in(8) { 2 } else { 1 });
+        self.pods[pod].node.start(if self.world.random_u64().is_multiple_of(8) { 2 } else { 1 });
     }
 
     /// Lets time pass until `done` or for `longest`, and returns whether `done` was reached.

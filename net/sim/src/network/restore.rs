@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cold::Sort;
 use engine::rt::sim::{Crash, FileTree};
 
 use super::pods::End;
@@ -12,7 +13,7 @@ use crate::history::operator::Promise;
 pub(super) enum Snapshot {
     None,
     Due(Duration),
-    Taken(FileTree),
+    Taken(Duration, FileTree),
 }
 
 impl Run {
@@ -29,17 +30,17 @@ impl Run {
 
     pub(super) fn take_snapshot_if_due(&mut self, pod: usize) {
         if matches!(self.pods[pod].snapshot, Snapshot::Due(at) if at <= self.now()) {
-            self.pods[pod].snapshot = Snapshot::Taken(self.snapshot_of(pod));
+            self.pods[pod].snapshot = Snapshot::Taken(self.now(), self.snapshot_of(pod));
         }
     }
 
-    /// Takes the snapshots that are still due, and returns all, if the episode has any.
-    pub(super) fn take_snapshots(&mut self) -> Option<Vec<FileTree>> {
+    /// Takes the snapshots that are still due, and returns all with their times, if the episode has any.
+    pub(super) fn take_snapshots(&mut self) -> Option<Vec<(Duration, FileTree)>> {
         let pods = self.releases[OWN].pods.clone();
         pods.map(|pod| match std::mem::replace(&mut self.pods[pod].snapshot, Snapshot::None) {
             Snapshot::None => None,
-            Snapshot::Due(_) => Some(self.snapshot_of(pod)),
-            Snapshot::Taken(files) => Some(files),
+            Snapshot::Due(_) => Some((self.now(), self.snapshot_of(pod))),
+            Snapshot::Taken(at, files) => Some((at, files)),
         })
         .collect()
     }
@@ -52,18 +53,26 @@ impl Run {
 
     /// Restores the volumes, and starts the pods in any order. The records from `first_lost` on were written
     /// after the first snapshot.
-    pub(super) fn restore(&mut self, snapshots: &[FileTree], first_lost: usize) -> Option<()> {
+    pub(super) fn restore(
+        &mut self,
+        snapshots: &[(Duration, FileTree)],
+        first_lost: usize,
+    ) -> Option<()> {
         self.count("restores of all volumes");
         self.announce("all volumes are restored from snapshots".to_owned());
         self.excuse();
-        let pods = self.shuffled(OWN);
+        let mut pods = self.shuffled(OWN);
+        // That is the opposite of the manual's order, and gives two histories most often.
+        if self.rng.one_in(2) {
+            pods.cold_sort_by_key(|it| snapshots[*it].0);
+        }
         self.delete(&pods, End::Kill);
         // The last responses reach the clients.
         self.wait(Duration::from_millis(100));
         self.has_held().then_some(())?;
         self.forget_history(first_lost);
         for pod in pods {
-            self.replace_volume(pod, &snapshots[pod]);
+            self.replace_volume(pod, &snapshots[pod].1);
             self.create(pod);
             self.names.correct();
             let pause = *self.rng.pick(&[0, 1_000, 8_000, 8_000]);
@@ -89,7 +98,7 @@ impl Run {
         history.leaders = cold::BTreeMap::new();
     }
 
-    /// The least that a node with another history needs to join. It keeps its partitions.
+    /// The manual's remedy for a node with another history. It keeps its partitions.
     fn move_metadata_away(&mut self, pod: usize) {
         self.count("nodes whose metadata was moved away");
         self.announce(format!("the metadata of {} is moved away", self.name(pod)));

@@ -16,6 +16,8 @@ use crate::rt::sim::{Core, NodeId, Shared, World, ip_of};
 pub enum Firewall {
     /// They get no response.
     Drops,
+    /// Those of new connections get no response. Open connections go on, as with a cloud's security groups.
+    DropsNew,
     /// They get a reset.
     Rejects,
 }
@@ -57,7 +59,7 @@ impl World {
         self.shared.net.borrow_mut().routes.proxies.insert(node);
     }
 
-    /// Closes a port of `to` for the caller `from` until their link is healed. That hits open connections too.
+    /// Closes a port of `to` for the caller `from` until their link is healed.
     pub fn close_port(&self, from: NodeId, to: NodeId, port: u16, firewall: Firewall) {
         let mut net = self.shared.net.borrow_mut();
         net.routes.firewalls.insert((from, to, port), firewall);
