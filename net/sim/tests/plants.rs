@@ -98,10 +98,12 @@ fn first_seed(plant: Plant) -> u64 {
     match plant {
         Plant::KeptFrames => 168,
         Plant::CleanAfterLoss => 93,
+        Plant::UncheckedPeers => 11,
         Plant::OvertakenRequests => 9,
         Plant::LateEpoch | Plant::SecondCluster => 10,
         Plant::UncommittedChanges | Plant::JoinWithoutProducers => 8,
-        Plant::EarlyIsr => 7,
+        Plant::EarlyIsr | Plant::UnreachedLeaders => 7,
+        Plant::UncomparedReplicas => 5,
         Plant::UnannouncedDeletions | Plant::UnstableUploads | Plant::ForgottenRemoteAborts => 3,
         Plant::LeftIndexes | Plant::RemoteOutOfRange | Plant::FullIsr => 3,
         _ => 1,
