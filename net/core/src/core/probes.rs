@@ -13,7 +13,7 @@ use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 
-use self::reach::Reaches;
+pub use self::reach::Reaches;
 
 /// This node's probes of other brokers.
 #[derive(Debug, Default)]
