@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use config::listener::ListenerSecurity;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
@@ -37,6 +37,8 @@ use crate::quorum::{MetadataReplica, monotonic};
 pub(crate) struct FastFencing {
     /// The address at which each broker was reached.
     reached: RefCell<BTreeMap<BrokerOf, Reached>>,
+    /// Brokers at whose address another node has responded. A port that only accepts proves nothing for them.
+    misdirected: RefCell<BTreeSet<BrokerOf>>,
     /// Brokers whose port is being probed, and when each last disconnected.
     sought: RefCell<BTreeMap<BrokerOf, Duration>>,
     /// Brokers whose port recently began to refuse connections, and when.
@@ -218,14 +220,11 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
         let seen = replica.committed(|loader| watched(loader.image()));
         let registered = &seen.0;
         lost.reached.borrow_mut().retain(|broker, _| registered.contains(broker));
+        lost.misdirected.borrow_mut().retain(|broker| registered.contains(broker));
         let mut is_done = true;
         for &broker in registered {
-            if lost.reached.borrow().contains_key(&broker) {
-                continue;
-            }
-            match reached(&replica, broker.id).await {
-                Some(found) => drop(lost.reached.borrow_mut().insert(broker, found)),
-                None => is_done = false,
+            if !lost.reached.borrow().contains_key(&broker) {
+                is_done &= try_to_reach(&replica, &lost, broker).await;
             }
         }
         let changed = replica.differs(&seen, watched);
@@ -241,37 +240,56 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     }
 }
 
-/// The first address in a broker's registration that leads to it, beginning with the inter-broker listener.
-async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<Reached> {
-    let (core, config) = (&replica.core, &replica.core.node.config);
+/// Tries a broker's addresses once, and returns whether it has been reached.
+async fn try_to_reach(replica: &MetadataReplica, lost: &FastFencing, broker: BrokerOf) -> bool {
+    let Some((endpoint, address, opening)) = first_to_accept(replica, broker.id).await else {
+        return false;
+    };
+    let note = |address, unconfirmed| {
+        lost.reached.borrow_mut().insert(broker, Reached { address, unconfirmed });
+    };
+    // The port counts until another node responds there, because a broker that has just started may be too busy
+    // to respond, and die meanwhile.
+    if !lost.misdirected.borrow().contains(&broker) {
+        note(address, Some(endpoint.clone()));
+    }
+    if let Some(opening) = opening {
+        let peers = &replica.core.peers;
+        let peer = peers.node_at(broker.id, endpoint);
+        match peers.brokers.open_as(&peer, opening, TIMEOUT).await {
+            Ok(it) => note(it.address(), it.node_id().is_none().then_some(peer.endpoint)),
+            Err(PeerError::Misdirected(_)) => {
+                lost.misdirected.borrow_mut().insert(broker);
+                lost.reached.borrow_mut().remove(&broker);
+            }
+            Err(_) => {}
+        }
+    }
+    lost.reached.borrow().contains_key(&broker)
+}
+
+/// The first endpoint in a broker's registration that accepts a connection, beginning with the inter-broker
+/// listener. With it come its address, and how to ask which node is there, unless this node lacks the TLS settings.
+async fn first_to_accept(
+    replica: &MetadataReplica,
+    id: BrokerId,
+) -> Option<(Endpoint, SocketAddr, Option<Opening>)> {
+    let (rt, config) = (&replica.core.rt, &replica.core.node.config);
     let endpoints =
         replica.committed(|loader| Some(loader.image().brokers().get(id)?.endpoints.to_vec()))?;
     let (first, others): (Vec<_>, Vec<_>) =
         endpoints.into_iter().partition(|it| *it.name == *config.inter_broker_listener());
     for registered in first.iter().chain(&others) {
         let endpoint = Endpoint { host: registered.host.to_string(), port: registered.port };
+        let Ok(address) = peer::reach(rt, &endpoint, TIMEOUT).await else { continue };
         let plain = [ListenerSecurity::Plaintext, ListenerSecurity::SaslPlaintext];
-        let opening = if plain.iter().any(|it| it.id() == registered.security_protocol) {
-            Opening::PlainGreeting
-        } else if config.roles().broker && *registered.name == *config.inter_broker_listener() {
-            Opening::Greeting
-        } else {
-            // This node has no TLS settings for that listener.
-            match peer::reach(&core.rt, &endpoint, TIMEOUT).await {
-                Ok(address) => return Some(Reached { address, unconfirmed: Some(endpoint) }),
-                Err(_) => continue,
-            }
+        let has_settings =
+            config.roles().broker && *registered.name == *config.inter_broker_listener();
+        let opening = match plain.iter().any(|it| it.id() == registered.security_protocol) {
+            true => Some(Opening::PlainGreeting),
+            false => has_settings.then_some(Opening::Greeting),
         };
-        let broker = core.peers.node_at(id, endpoint);
-        match core.peers.brokers.open_as(&broker, opening, TIMEOUT).await {
-            Ok(channel) => {
-                let unconfirmed = channel.node_id().is_none().then_some(broker.endpoint);
-                return Some(Reached { address: channel.address(), unconfirmed });
-            }
-            // Its other listeners probably have the same host.
-            Err(PeerError::Misdirected(_)) => return None,
-            Err(_) => {}
-        }
+        return Some((endpoint, address, opening));
     }
     None
 }

@@ -48,7 +48,7 @@ fn cluster_of(machine: usize) -> Option<String> {
 
 #[test]
 fn nodes_that_return_at_each_others_addresses_serve_once_their_names_are_right() {
-    let lines = Lines::of("does not lead to node");
+    let lines = Lines::of("keeps looking for the right one");
     let _logging = tracing::subscriber::set_default(lines.clone());
     let machines = Machines::named(1);
     (0..3).for_each(|machine| machines.kill(machine));
