@@ -2,7 +2,6 @@
 
 pub mod adopt;
 pub mod boot;
-mod clock;
 pub(crate) mod dispatch;
 mod limits;
 mod monitor;

@@ -182,8 +182,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
         if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
             logging::warn!(
                 ahead_ms,
-                "this node's clock differs from the active controller's by more than a minute, so retention, \
-                 timestamps and tokens differ between brokers; synchronize both clocks with NTP"
+                "this node's clock differs from the active controller's by more than a minute, so \
+                 timestamps and tokens differ between brokers, and retention may be late; synchronize both clocks with NTP"
             );
         }
     }

@@ -8,6 +8,7 @@
 pub mod append;
 pub mod availability;
 pub mod background;
+pub mod checked_time;
 pub mod checkpoint_files;
 mod clock;
 mod copies;

@@ -7,12 +7,11 @@ use futures_util::future::{Either, select};
 
 use super::BootError;
 use crate::api::ApiCore;
-use crate::broker::Broker;
+use crate::broker::{Broker, checked_time};
 use crate::controller::ActiveController;
 use crate::controller::duplicate::Starting;
 use crate::controller::term::Terms;
 use crate::dirs::{Dirs, random_id};
-use crate::node::clock;
 use crate::peer::Endpoint;
 use crate::quorum::MetadataReplica;
 use crate::quorum::replay::{Checked, Replayed};
@@ -32,12 +31,16 @@ impl Roles {
         checked: Checked,
     ) -> Result<Self, BootError> {
         let incarnation = random_id(&core.rt);
-        let judge =
-            clock::begin(core, checked.replayed.as_ref().and_then(Replayed::newest_record_ms));
+        let judge = checked_time::begin(
+            core,
+            checked.replayed.as_ref().and_then(Replayed::newest_record_ms),
+        );
         let (replica, removed, wanted) =
             MetadataReplica::start(&core.quorum, dirs, checked).await?;
         core.quorum.replica.begin(&replica);
-        core.rt.spawn("clock", clock::watch(core.broker.clone(), replica.clone(), judge)).detach();
+        core.rt
+            .spawn("clock", checked_time::watch(core.broker.clone(), replica.clone(), judge))
+            .detach();
         let roles = core.node.config.roles();
         let mut terms = match roles.controller {
             true => Some(Terms::new(&core.controller, &replica, dirs, incarnation).await?),

@@ -8,9 +8,10 @@ mod dns;
 mod pods;
 mod writer;
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use self::pods::{PODS, Pods, chart_seconds, odradek};
 use self::writer::Writer;
@@ -101,8 +102,8 @@ fn roll(Scene { pods, writes, transactions, .. }: &mut Scene) -> Vec<Figure> {
     let goal = Duration::from_secs(1);
     vec![
         (format!("the restart took {took:.0?}"), true),
-        time("longest pause of writes", Some(writes.longest_pause(began)), goal),
-        time("longest pause of transactions", Some(transactions.longest_pause(began)), goal),
+        pause("writes", &writes.longest_pause(began), goal),
+        pause("transactions", &transactions.longest_pause(began), goal),
         (format!("errors that reached the application: {errors:?}; goal: none"), errors.is_empty()),
     ]
 }
@@ -144,6 +145,13 @@ fn close_port(Scene { pods, writes, transactions, round }: &mut Scene) -> Vec<Fi
     ];
     pods.close_port(pod, false);
     figures
+}
+
+/// Names the pause's start as the nodes' logs would.
+fn pause(of: &str, pause: &Range<Instant>, goal: Duration) -> Figure {
+    let began = (UNIX_EPOCH.elapsed().expect("a clock") - pause.start.elapsed()).as_secs();
+    let began = format!("{:02}:{:02}:{:02}Z", began / 3600 % 24, began / 60 % 60, began % 60);
+    time(&format!("longest pause of {of}, from {began}"), Some(pause.end - pause.start), goal)
 }
 
 fn time(what: &str, measured: Option<Duration>, goal: Duration) -> Figure {

@@ -47,8 +47,8 @@ impl Writer {
     }
 
     /// The longest pause since then. One that has not ended counts until now.
-    pub(super) fn longest_pause(&self, since: Instant) -> Duration {
-        self.pauses(since).iter().map(|it| it.end - it.start).max().unwrap_or_default()
+    pub(super) fn longest_pause(&self, since: Instant) -> Range<Instant> {
+        self.pauses(since).into_iter().max_by_key(|it| it.end - it.start).expect("there were steps")
     }
 
     /// The time from `since` to the end of the last stall; `None` if that has not ended.

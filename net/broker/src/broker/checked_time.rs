@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use cold::{BTreeMap, join_all};
 use engine::ids::BrokerId;
-use operations::words::span;
 use replication::backoff::Backoff;
 use wire::msg::describe_facts::{DescribeFactsRequest, DescribeFactsResponse, section};
 
-use crate::broker::BrokerCore;
+use super::BrokerCore;
 use crate::core::Core;
 use crate::core::clock::{Judge, origin_of};
 use crate::core::deadlines::millis;
@@ -18,7 +17,7 @@ use crate::peer::{Peer, Peers};
 use crate::quorum::MetadataReplica;
 
 /// Sets the first checked time. That must happen before this node can write a metadata record.
-pub(super) fn begin(core: &Core, newest_record_ms: Option<i64>) -> Judge {
+pub fn begin(core: &Core, newest_record_ms: Option<i64>) -> Judge {
     let now = core.rt.now();
     let newest_record = newest_record_ms.map(|it| origin_of(now, it));
     let judge = Judge::new(now, origin_of(now, core.rt.wall_ms()), newest_record);
@@ -27,7 +26,7 @@ pub(super) fn begin(core: &Core, newest_record_ms: Option<i64>) -> Judge {
 }
 
 /// Keeps the checked time up to date, until the node shuts down.
-pub(super) async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mut judge: Judge) {
+pub async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mut judge: Judge) {
     let (mut last_record, mut ticks_in_doubt, mut is_held_back) = (None, 0_u32, false);
     let (mut backoff, mut request_at) = (Backoff::new(TICK, REQUEST_PAUSE_MAX), core.rt.now());
     while !core.is_draining() {
@@ -57,10 +56,10 @@ pub(super) async fn watch(core: Rc<BrokerCore>, replica: Rc<MetadataReplica>, mu
             Some(ahead_ms) if !is_held_back && ticks_in_doubt > TICKS_FOR_RECORDS => {
                 is_held_back = true;
                 logging::info!(
-                    "this node's clock is {} ahead of the last time that it could check, because it \
+                    ahead_ms,
+                    "this node's clock is ahead of the last time that it could check, because it \
                      has jumped or the node was down; data expires by that earlier time until another \
                      node confirms the clock, or none contradicts it for {WAIT_KEY}={}",
-                    span(ahead_ms),
                     wait.as_millis()
                 );
             }
