@@ -88,6 +88,7 @@ const LOGGERS: &[&str] = &[
     "net.core",
     "net.mesh",
     "net.node",
+    "net.peer",
     "net.quorum",
     "net.schema_registry",
     "net.share",

@@ -31,6 +31,7 @@
 //! | `seats` | which observers become voters by themselves |
 //! | `messages` | what voters say to each other |
 
+pub mod aliases;
 mod blank;
 mod describe;
 pub mod election;

@@ -18,11 +18,11 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use replication::controller::admit::Applicant;
+use replication::quorum::aliases::Aliases;
 use wire::client::ClientError;
 use wire::error_code::ErrorCode;
 
 use super::BootError;
-use super::aliases::Aliases;
 use super::callers::{Caller, Port};
 use super::founding::{Founder, Progress};
 use super::listeners::{certificates, outgoing};

@@ -9,11 +9,11 @@ use config::Config;
 use config::client::ClientSecurity;
 use config::listener::parse_server;
 use engine::rt::Rt;
+use replication::quorum::aliases::Aliases;
 use replication::quorum::founding::{Founding, Response, Step, yields_to};
 use wire::msg::join_cluster::JoinClusterRequest;
 
 use super::BootError;
-use super::aliases::Aliases;
 use super::listeners::outgoing;
 use crate::controller::member::{self, Welcome};
 use crate::core::deadlines::millis;

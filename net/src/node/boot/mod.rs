@@ -11,7 +11,6 @@
 //! detected before the disk is changed, and reported with its remedy.
 
 mod acls;
-mod aliases;
 mod apply;
 mod arrive;
 mod callers;

@@ -2,35 +2,36 @@
 //!
 //! An empty node knows no cluster id to expect, and any alias may be a join address, such as a load balancer's.
 //! But a name of the same series as this node's own stands for one node, which would advertise it. If the node
-//! there does not, its response counts only once the name service has had time to catch up. This module does no I/O.
+//! there does not, its response counts only once the name service has had time to catch up.
 
 use std::cell::RefCell;
 use std::time::Duration;
 
 use cold::BTreeMap;
 use config::Config;
-use config::listener::is_loopback;
+use config::listener::{HostPort, is_loopback};
 use engine::rt::Instant;
 
-use crate::peer::Endpoint;
-
 /// The join addresses at which a node has responded that advertises another host.
-pub(super) struct Aliases {
+#[derive(Debug)]
+pub struct Aliases {
     /// This node's advertised hosts, without their numbers.
     series: Vec<String>,
     /// When each was first and last seen.
-    seen: RefCell<BTreeMap<Endpoint, (Instant, Instant)>>,
+    seen: RefCell<BTreeMap<HostPort, (Instant, Instant)>>,
 }
 
 impl Aliases {
-    pub(super) fn new(config: &Config) -> Self {
+    /// For the node with this configuration.
+    #[must_use]
+    pub fn new(config: &Config) -> Self {
         let own = config.advertised().iter().chain(config.controller_advertised());
         let series = own.filter(|it| !is_loopback(&it.host)).map(|it| series(&it.host)).collect();
         Self { series, seen: RefCell::default() }
     }
 
     /// Notes such a response. Returns why it does not count yet, if that is so.
-    pub(super) fn doubt(&self, via: &Endpoint, now: Instant) -> Option<String> {
+    pub fn doubt(&self, via: &HostPort, now: Instant) -> Option<String> {
         if !self.series.contains(&series(&via.host)) {
             return None;
         }
@@ -68,7 +69,7 @@ mod tests {
         let own = Config::builder().set("advertised.listeners=PLAINTEXT://pod-12.shop:9092");
         let aliases = Aliases::new(&own.build().expect("valid"));
         let is_doubted = |host: &str, seconds| {
-            let via = Endpoint { host: host.to_owned(), port: 9092 };
+            let via = HostPort { host: host.to_owned(), port: 9092 };
             aliases.doubt(&via, Instant::ZERO + Duration::from_secs(seconds)).is_some()
         };
         assert!(!is_doubted("balancer.shop", 0));
