@@ -6,7 +6,7 @@ use std::path::Path;
 use engine::batch::header::Batches;
 use engine::ids::{LeaderEpoch, Offset, PartitionId};
 use engine::partition::{ReadBound, ReadSpec};
-use engine::rt::sim::Backup;
+use engine::rt::sim::FileTree;
 use replication::cores::PartitionKey;
 use replication::image::Partition;
 use wire::error_code::ErrorCode;
@@ -156,26 +156,37 @@ impl Machines {
         PARTITIONS.iter().filter(|it| has_file(it)).count()
     }
 
-    /// Takes a snapshot of each volume, and stops all nodes. The leaders change, and records are written, before
-    /// that of the third. Also returns that machine's logs.
-    fn snapshots_of_different_moments(&self) -> ([Backup; 3], [Log; 3]) {
-        let [first, second] = [0, 1].map(|it| self.world.back_up(self.nodes[it]));
-        for machine in 0..2 {
+    /// A snapshot of the volume of a node that runs.
+    fn snapshot(&self, machine: usize) -> FileTree {
+        self.world.files(self.nodes[machine], Crash::Kill)
+    }
+
+    /// Stops a node, and gives it the volume of a snapshot.
+    fn restore_volume(&self, machine: usize, snapshot: &FileTree) {
+        let empty = self.world.back_up(self.world.add_node(1));
+        self.restore(machine, &empty);
+        self.world.load_files(self.nodes[machine], snapshot).expect("the disk is empty");
+    }
+
+    /// Takes a snapshot of each volume. The leaders change, and records are written, before that of the third. Also
+    /// returns that machine's logs.
+    fn snapshots_of_different_moments(&self) -> ([FileTree; 3], [Log; 3]) {
+        let [first, second] = [0, 1].map(|machine| self.snapshot(machine));
+        for machine in [0, 1, 0, 1] {
             self.kill(machine);
-            self.write("before", 2);
+            self.write("before", 1);
             self.start(machine);
             self.until_in_sync(3);
         }
-        let logs = self.logs(2);
-        ([first, second, self.back_up(2)], logs)
+        ([first, second, self.snapshot(2)], self.logs(2))
     }
 
     /// Restores all volumes, and lets the two older ones write a history of their own, with the leader epochs of
     /// the third. That machine is left stopped.
-    fn restore_the_older_ones_first(&self, options: &[&str]) {
+    fn restore_the_older_ones_first(&self) {
         let (snapshots, newest) = self.snapshots_of_different_moments();
-        (0..3).for_each(|machine| self.restore(machine, &snapshots[machine]));
-        (0..2).for_each(|it| self.boot(it, &[&[&*self.join_three()], options].concat()));
+        (0..3).for_each(|machine| self.restore_volume(machine, &snapshots[machine]));
+        (0..2).for_each(|machine| self.start(machine));
         self.until_in_sync(2);
         self.write("after", 5);
         let deceives = |(own, other): (&Log, &Log)| {
@@ -198,7 +209,7 @@ impl Machines {
 fn a_rejected_node_is_reported_and_returns_without_the_records_of_its_history() {
     let machines = Machines::with_records(1);
     let third = id(2).expect("it serves");
-    machines.restore_the_older_ones_first(&[]);
+    machines.restore_the_older_ones_first();
     machines.start(2);
     machines.pass(Duration::from_secs(20));
     assert_eq!(conflicts().iter().map(|it| it.node).collect::<Vec<_>>(), [third]);
@@ -213,19 +224,18 @@ fn a_rejected_node_is_reported_and_returns_without_the_records_of_its_history() 
 #[test]
 fn a_crash_after_the_metadata_was_fetched_again_does_not_prove_the_records() {
     let machines = Machines::with_records(1);
-    machines.restore_the_older_ones_first(&[]);
+    machines.restore_the_older_ones_first();
     machines.remove(2, LOG);
-    // The brokers' listener has another name here, so this process finds no leader to compare with.
-    let listener = format!("listeners=OTHER://{}", machines.addr(2));
-    let names = [
-        "inter.broker.listener.name=OTHER",
-        "listener.security.protocol.map=OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
-    ];
-    machines.boot(2, &[&machines.join_three(), &listener, names[0], names[1]]);
-    machines.until("it has the metadata", || id(2).is_some());
-    machines.pass(Duration::from_secs(2));
-    assert_eq!((machines.set_aside(2), machines.exists(2, MARKER)), (0, true));
+    let registrations = || core_of(0).image().brokers().iter().map(|it| it.epoch).max();
+    let before = registrations();
+    machines.start(2);
+    // A broker registers when it has fetched the metadata, and before it opens its logs.
+    let has_registered = (0..30_000).any(|_| {
+        machines.pass(Duration::from_millis(1));
+        registrations() != before
+    });
     machines.kill(2);
+    assert!(has_registered && machines.exists(2, MARKER) && machines.set_aside(2) < 3);
     machines.start(2);
     machines.assert_the_third_has_given_up_its_records();
 }
@@ -233,8 +243,16 @@ fn a_crash_after_the_metadata_was_fetched_again_does_not_prove_the_records() {
 #[test]
 fn a_snapshot_of_the_metadata_proves_no_records() {
     let machines = Machines::with_records(1);
-    machines.restore_the_older_ones_first(&SNAPSHOTS);
-    machines.world.run_for(Duration::from_secs(270));
+    machines.restore_the_older_ones_first();
+    // The quorum's epoch passes that of the third node, which would otherwise see the difference.
+    for _ in 0..6 {
+        (0..2).for_each(|machine| machines.kill(machine));
+        (0..2).for_each(|it| {
+            machines.boot(it, &[&machines.join_three(), SNAPSHOTS[0], SNAPSHOTS[1]])
+        });
+        machines.until_in_sync(2);
+    }
+    machines.world.run_for(Duration::from_secs(330));
     machines.start(2);
     machines.assert_the_third_has_given_up_its_records();
 }
@@ -255,7 +273,7 @@ fn a_metadata_log_proves_no_records_of_later_leader_epochs() {
         })
     };
     copy(LOG, "/older").expect("copied");
-    machines.restore_the_older_ones_first(&[]);
+    machines.restore_the_older_ones_first();
     [LOG, "/disk0/odradek-metadata-end"].into_iter().for_each(|it| machines.remove(2, it));
     copy("/older", LOG).expect("copied");
     machines.start(2);
@@ -268,7 +286,7 @@ fn the_cluster_keeps_all_records_of_the_newest_volume_if_that_starts_first() {
     for (seed, second) in [(1, 0), (2, 1)] {
         let machines = Machines::with_records(seed);
         let (snapshots, newest) = machines.snapshots_of_different_moments();
-        (0..3).for_each(|machine| machines.restore(machine, &snapshots[machine]));
+        (0..3).for_each(|machine| machines.restore_volume(machine, &snapshots[machine]));
         [2, second].into_iter().for_each(|machine| machines.start(machine));
         machines.until("both serve", || serving().len() == 2);
         machines.start(1 - second);
@@ -346,16 +364,16 @@ fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log
 #[test]
 fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() {
     let machines = with_brokers();
-    let snapshots = [0, 1, 2, 3].map(|it| machines.world.back_up(machines.nodes[it]));
+    let snapshots = [0, 1, 2, 3].map(|it| machines.snapshot(it));
     let [other, _] = ["other", "real"].map(|value| {
-        (0..4).for_each(|machine| machines.restore(machine, &snapshots[machine]));
+        (0..4).for_each(|machine| machines.restore_volume(machine, &snapshots[machine]));
         (0..4).for_each(|machine| start_apart(&machines, machine));
         machines.until_in_sync(3);
         machines.write(value, 2);
-        (machines.logs(1), machines.back_up(1))
+        (machines.logs(1), machines.snapshot(1))
     });
     (2..4).for_each(|machine| machines.kill(machine));
-    machines.restore(1, &other.1);
+    machines.restore_volume(1, &other.1);
     machines.remove(1, LOG);
     start_apart(&machines, 1);
     machines.until_in_sync(1);
