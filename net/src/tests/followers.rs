@@ -27,7 +27,7 @@ use wire::primitives::Records;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
-use super::replicas::{create, create_named, in_sync, join_other, reassign};
+use super::replicas::{create, create_named, in_sync, join_other, join_other_at, reassign};
 use super::secured::replicating_pair;
 use crate::testing::{Client, Lines, Whole};
 
@@ -326,26 +326,28 @@ fn a_follower_leaves_the_broker_at_its_leaders_old_address() {
     node.boot();
     node.taken(&joined);
     create_followed(&node);
-    // Less than the time after which it would leave an unchanged address.
     node.world.run_for(Duration::from_secs(4));
     assert!(other.borrow().greetings > 0);
     assert_eq!(log.borrow().requested.last(), Some(&(3, 0)));
 }
 
+/// Like Kafka's brokers, these leaders do not say which node they are.
 #[test]
-fn a_follower_replaces_a_connection_that_gets_only_rejections() {
-    let (node, log, leader) = following();
-    reaches(&node, &log, (3, 0));
-    // As when the leader's host name still resolves to an address that another broker has taken.
-    log.borrow_mut().is_other_broker = true;
-    node.world.reset_connections(node.node, leader);
+fn a_follower_leaves_another_broker_once_its_leaders_name_resolves_elsewhere() {
+    let mut node = Whole::new(1, 2, &[]);
+    let [(other, _, old), (log, _, new)] = [fake_leader(&node), fake_leader(&node)];
+    other.borrow_mut().is_other_broker = true;
+    node.world.set_host("leader", &[old.ip()]);
+    let joined = node.probe(move |core| async move {
+        join_other_at(core, "leader", old.port()).await;
+    });
+    node.boot();
+    node.taken(&joined);
+    create_followed(&node);
     node.world.run_for(Duration::from_secs(2));
-    log.borrow_mut().is_other_broker = false;
-    log.borrow_mut().epochs.push(0);
-    node.world.run_for(Duration::from_secs(1));
-    assert_eq!(log.borrow().requested.last(), Some(&(3, 0)));
-    node.world.run_for(Duration::from_secs(7));
-    assert_eq!(log.borrow().requested.last(), Some(&(4, 0)));
+    assert!(other.borrow().greetings > 0 && log.borrow().requested.is_empty());
+    node.world.set_host("leader", &[new.ip()]);
+    reaches(&node, &log, (3, 0));
 }
 
 #[test]

@@ -45,12 +45,13 @@ const OTHER: BrokerId = BrokerId(2);
 
 /// Registers the other broker at `addr` and keeps it alive forever. Returns its broker epoch.
 pub(super) async fn join_other(core: Rc<ApiCore>, addr: SocketAddr) -> i64 {
-    let endpoint = Endpoint {
-        name: "PLAINTEXT".into(),
-        host: addr.ip().to_string().into(),
-        port: addr.port(),
-        security_protocol: 0,
-    };
+    join_other_at(core, &addr.ip().to_string(), addr.port()).await
+}
+
+/// The same for a broker that advertises any host.
+pub(super) async fn join_other_at(core: Rc<ApiCore>, host: &str, port: u16) -> i64 {
+    let endpoint =
+        Endpoint { name: "PLAINTEXT".into(), host: host.into(), port, security_protocol: 0 };
     let request = RegisterBroker {
         id: OTHER,
         cluster_id: core.node.cluster_id.clone(),
