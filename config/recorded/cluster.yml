@@ -5,23 +5,101 @@ tests:
   - name: values that the test has set
     interval: 1m
     input_series:
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071986+0x4 86400+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071986+0x4 63071986+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071986+0x4 63071986+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071986+0x4 63071986+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071986+0x4 63071986+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071986+0x4 63071986+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071982+0x4 86400+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071982+0x4 63071982+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071982+0x4 63071982+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071982+0x4 63071982+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071982+0x4 63071982+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071982+0x4 63071982+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '6+0x4 6+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '6+0x4 6+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '6+0x4 6+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '1480+0x4 1000000000000+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '0+0x4 1000000000000+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '1480+0x4 1480+0x15'}
       - {series: 'odradek_group_memory_bytes{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node1"}', values: '268435456+0x4 268435456+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node2"}', values: '268435456+0x4 268435456+0x15'}
@@ -32,6 +110,9 @@ tests:
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node1"}', values: '1000+0x4 3000000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node2"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node3"}', values: '1000+0x4 1000+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
@@ -65,6 +146,21 @@ tests:
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node2"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node3"}', values: '3+0x4 3+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'up{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node2"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node3"}', values: '1+0x4 1+0x15'}
@@ -83,26 +179,105 @@ tests:
           - {labels: '{alertname="OdradekDamageFound"}', value: 1}
           - {labels: '{alertname="OdradekNodeCutOff"}', value: 1}
           - {labels: '{alertname="OdradekCertificateExpires"}', value: 1}
+          - {labels: '{alertname="OdradekDiskSlow"}', value: 1}
   - name: node 3 is killed
     interval: 1m
     input_series:
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071986+0x4 63071983+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071986+0x4 63071983+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071986+0x4 63071983+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071986+0x4 63071983+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071986+0x4 stale'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071986+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="broker_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="brokers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="buffers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="connections"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinator_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinators"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="groups"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="login_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="pipelined"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="polls"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="read_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="reads"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replica_responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_check_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_checks"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transactions"}', values: '0+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071982+0x4 63071979+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071982+0x4 63071979+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071982+0x4 63071979+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071982+0x4 63071979+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071982+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071982+0x4 stale'}
       - {series: 'odradek_controller_active{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node2"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node3"}', values: '0+0x4 stale'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '6+0x4 stale'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '1480+0x4 1480+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '8+0x4 stale'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '1480+0x4 1480+0x15'}
       - {series: 'odradek_group_memory_bytes{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node1"}', values: '268435456+0x4 268435456+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node2"}', values: '268435456+0x4 268435456+0x15'}
@@ -113,6 +288,9 @@ tests:
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node1"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node2"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node3"}', values: '1000+0x4 stale'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node3"}', values: '0+0x4 stale'}
@@ -146,6 +324,21 @@ tests:
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node2"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node3"}', values: '3+0x4 stale'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'up{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node2"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node3"}', values: '1+0x4 0+0x15'}
@@ -164,23 +357,101 @@ tests:
   - name: the majority is lost
     interval: 1m
     input_series:
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071986+0x4 63071977+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071986+0x4 63071977+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071986+0x4 stale'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071986+0x4 stale'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071986+0x4 stale'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071986+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="broker_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="brokers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="buffers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="connections"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinator_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinators"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="groups"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="login_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="pipelined"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="polls"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="read_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="reads"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replica_responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_check_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_checks"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transactions"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="broker_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="brokers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="buffers"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="connections"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinator_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinators"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="groups"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="login_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="pipelined"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="polls"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="read_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="reads"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replica_responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="responses"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_check_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_checks"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_frames"}', values: '0+0x4 stale'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transactions"}', values: '0+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071982+0x4 63071972+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071982+0x4 63071972+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071982+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071982+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071982+0x4 stale'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071982+0x4 stale'}
       - {series: 'odradek_controller_active{job="odradek",instance="node1"}', values: '1+0x4 0+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node2"}', values: '0+0x4 stale'}
       - {series: 'odradek_controller_active{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node2"}', values: '0+0x4 stale'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node3"}', values: '0+0x4 stale'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '6+0x4 stale'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '6+0x4 stale'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '1480+0x4 1480+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '8+0x4 stale'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '8+0x4 stale'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '1480+0x4 stale'}
       - {series: 'odradek_group_memory_bytes{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node1"}', values: '268435456+0x4 268435456+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node2"}', values: '268435456+0x4 stale'}
@@ -191,6 +462,9 @@ tests:
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node2"}', values: '0+0x4 stale'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node1"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node2"}', values: '1000+0x4 stale'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node3"}', values: '1000+0x4 stale'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node2"}', values: '0+0x4 stale'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node3"}', values: '0+0x4 stale'}
@@ -224,6 +498,21 @@ tests:
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node2"}', values: '3+0x4 stale'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node3"}', values: '3+0x4 stale'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node3"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node2"}', values: '0+0x4 stale'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node3"}', values: '0+0x4 stale'}
       - {series: 'up{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node2"}', values: '1+0x4 0+0x15'}
       - {series: 'up{job="odradek",instance="node3"}', values: '1+0x4 0+0x15'}
@@ -242,23 +531,101 @@ tests:
   - name: the only replica's directory is gone
     interval: 1m
     input_series:
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071986+0x4 63071975+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071986+0x4 63071975+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071986+0x4 63071975+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071986+0x4 63071975+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071986+0x4 63071975+0x15'}
-      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071986+0x4 63071975+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node1",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node2",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="admin_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="broker_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="brokers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="buffers"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="connections"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="controller_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinator_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="coordinators"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="groups"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="login_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="pipelined"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="polls"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="produce_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="read_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="reads"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replica_responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="replication_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="responses"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_check_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_checks"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transaction_frames"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_budget_full_seconds{job="odradek",instance="node3",budget="transactions"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="C"}', values: '63071982+0x4 63071962+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node1",listener="IN"}', values: '63071982+0x4 63071962+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="C"}', values: '63071982+0x4 63071962+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node2",listener="IN"}', values: '63071982+0x4 63071962+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="C"}', values: '63071982+0x4 63071961+0x15'}
+      - {series: 'odradek_certificate_expiry_seconds{job="odradek",instance="node3",listener="IN"}', values: '63071982+0x4 63071961+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_active{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node3"}', values: '0+0x4 1+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '6+0x4 8+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '1480+0x4 1480+0x15'}
-      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node2"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_controller_partitions{job="odradek",instance="node3"}', values: '8+0x4 8+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '0+0x4 1480+0x15'}
+      - {series: 'odradek_group_memory_bytes{job="odradek",instance="node2"}', values: '1480+0x4 0+0x15'}
       - {series: 'odradek_group_memory_bytes{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node1"}', values: '268435456+0x4 268435456+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node2"}', values: '268435456+0x4 268435456+0x15'}
@@ -269,6 +636,9 @@ tests:
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node1"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node2"}', values: '1000+0x4 1000+0x15'}
+      - {series: 'odradek_node_sync_micros{job="odradek",instance="node3"}', values: '1000+0x4 1000+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
@@ -302,6 +672,21 @@ tests:
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node2"}', values: '3+0x4 3+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node3"}', values: '3+0x4 3+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_store_failing{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node2"}', values: '0+0x4 0+0x15'}
+      - {series: 'odradek_tier_waiting_seconds{job="odradek",instance="node3"}', values: '0+0x4 0+0x15'}
       - {series: 'up{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node2"}', values: '1+0x4 1+0x15'}
       - {series: 'up{job="odradek",instance="node3"}', values: '1+0x4 1+0x15'}
