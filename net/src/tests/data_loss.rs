@@ -17,6 +17,7 @@ use replication::controller::heartbeat::Heartbeat;
 use replication::controller::reassign::{AlterReassignments, Reassign};
 use replication::cores::PartitionKey;
 use replication::image::{Partition, directory};
+use replication::reach::{Probed, Reach};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
@@ -685,6 +686,11 @@ fn preferred_elections_go_on_at_once_after_a_full_batch() {
                 log_ends: None,
                 probed: None,
             });
+        }
+        // With these results in place, this broker does not probe them.
+        for Heartbeat { broker, epoch, .. } in &beats {
+            let reached = Probed { broker: *broker, epoch: *epoch, reach: Reach::Reached };
+            core.node.probes.reaches.note(reached, String::new());
         }
         let beat = async || {
             for beat in &beats {
