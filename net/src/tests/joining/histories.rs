@@ -315,19 +315,12 @@ fn a_restart_compares_nothing_and_a_lost_metadata_log_costs_no_records() {
     assert!(!machines.exists(2, MARKER));
 }
 
-/// One controller, and three brokers that may lead alone and uncleanly.
-fn with_brokers() -> Machines {
+/// One controller, and three brokers with the topic `t`.
+fn with_brokers(configs: &'static [(&str, &str)]) -> Machines {
     let machines = Machines::new(1);
     (0..4).for_each(|machine| start_apart(&machines, machine));
     machines.until("all serve", || serving().len() == 4);
-    machines.fill_topic(
-        1,
-        &[
-            ("retention.ms", "-1"),
-            ("min.insync.replicas", "1"),
-            ("unclean.leader.election.enable", "true"),
-        ],
-    );
+    machines.fill_topic(1, configs);
     machines
 }
 
@@ -349,7 +342,7 @@ fn start_apart(machines: &Machines, machine: usize) {
 
 #[test]
 fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log() {
-    let machines = with_brokers();
+    let machines = with_brokers(&[("retention.ms", "-1"), ("min.insync.replicas", "1")]);
     (2..4).for_each(|machine| machines.kill(machine));
     machines.until_in_sync(1);
     machines.write("last", 2);
@@ -363,7 +356,11 @@ fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log
 
 #[test]
 fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() {
-    let machines = with_brokers();
+    let machines = with_brokers(&[
+        ("retention.ms", "-1"),
+        ("min.insync.replicas", "1"),
+        ("unclean.leader.election.enable", "true"),
+    ]);
     let snapshots = [0, 1, 2, 3].map(|it| machines.snapshot(it));
     let [other, _] = ["other", "real"].map(|value| {
         (0..4).for_each(|machine| machines.restore_volume(machine, &snapshots[machine]));
