@@ -92,6 +92,12 @@ impl Note {
         (self.value(image) != value).then(|| record.into())
     }
 
+    /// Whether this record sets or deletes the note.
+    #[must_use]
+    pub fn is_written_by(self, record: &MetadataRecord) -> bool {
+        matches!(record, MetadataRecord::Config(it) if Self::parse(&it.name) == Some(self))
+    }
+
     fn key(self) -> String {
         match self {
             Self::Joinable => "odradek.joinable".to_owned(),

@@ -16,6 +16,7 @@ use replication::record::BatchPlace;
 use wire::plant::Plant;
 
 use super::MetadataReplica;
+use super::proof::has_break;
 use super::room::WithoutRoom;
 use super::uncommitted::{Batch, Proposal};
 use crate::calls::metadata::ProposeError;
@@ -31,6 +32,11 @@ impl MetadataReplica {
     ) -> Result<Proposal, ProposeError> {
         let (base, timestamp_ms) = (self.appended(epoch)?.end, self.core.rt.wall_ms());
         let decided = decision.batches(BatchPlace { base, epoch, timestamp_ms })?;
+        if has_break(&decision.records) {
+            let end = Offset(base.0 + i64::try_from(decision.records.len()).unwrap_or(0));
+            self.store_break(end, WithoutRoom::Fails).await.map_err(ProposeError::Log)?;
+            self.check_leads(epoch)?;
+        }
         let mut records = decision.records.into_iter();
         for DecidedBatch { place, records: count, bytes } in decided {
             let len = bytes.len();

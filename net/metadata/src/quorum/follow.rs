@@ -33,8 +33,9 @@ use super::foreign::Foreign;
 use super::history::{Dispute, incarnation};
 use super::leader_address::{LeaderAddress, LeaderAddresses};
 use super::log::MetaLog;
-use super::proof::Proof;
+use super::proof::{Proof, has_break};
 use super::replay::Replayed;
+use super::room::WithoutRoom;
 use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
 use crate::core::Core;
@@ -661,7 +662,11 @@ impl Follower {
             return self.replica.truncate(channel.endpoint(), epoch, diverging).await;
         }
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
-        let (whole, control) = scan_batches(records, self.replica.log.end(), epoch)?;
+        let Scanned { whole, control, break_end } =
+            scan_batches(records, self.replica.log.end(), epoch)?;
+        if let Some(end) = break_end {
+            self.replica.store_break(end, WithoutRoom::Waits).await.map_err(FollowError::Defect)?;
+        }
         let high_watermark = Offset(part.high_watermark.max(0));
         let log_start = self.replica.log.wanted_start();
         let log = LeaderLog { epoch, high_watermark, log_start };
@@ -697,23 +702,28 @@ impl Follower {
     }
 }
 
-type ControlRecords = Vec<(Offset, ControlRecord)>;
+/// The complete batches of a Fetch response.
+struct Scanned<'a> {
+    whole: &'a [u8],
+    control: Vec<(Offset, ControlRecord)>,
+    /// The end of the last batch that [has a break](has_break).
+    break_end: Option<Offset>,
+}
 
-/// Validates the batches that the leader of `epoch` sent for a log that ends at `next`. Returns the
-/// complete ones, and their control records.
+/// Validates the batches that the leader of `epoch` sent for a log that ends at `next`.
 fn scan_batches(
     records: &[u8],
     mut next: Offset,
     epoch: LeaderEpoch,
-) -> Result<(&[u8], ControlRecords), FollowError> {
+) -> Result<Scanned<'_>, FollowError> {
     let mut batches = Batches::new(records);
-    let mut control = Vec::new();
+    let (mut control, mut break_end) = (Vec::new(), None);
     loop {
         let end = batches.position();
         match batches.next() {
             // A response may end in the middle of a batch.
             None | Some(Err(BatchError::Truncated { .. })) => {
-                return Ok((&records[..end], control));
+                return Ok(Scanned { whole: &records[..end], control, break_end });
             }
             Some(Err(error)) => return Err(FollowError::Damaged(error.to_string())),
             // The batch's checksum covers neither its base offset nor its leader epoch, so check both.
@@ -729,8 +739,10 @@ fn scan_batches(
                     OpenError::Checksum(_) => FollowError::Damaged(error.to_string()),
                     error => defect(error),
                 })?;
-                if let Content::Control(records) = opened.content {
-                    control.extend(records);
+                match opened.content {
+                    Content::Control(records) => control.extend(records),
+                    Content::Metadata(records) if has_break(&records) => break_end = Some(next),
+                    Content::Metadata(_) => {}
                 }
             }
         }

@@ -13,7 +13,8 @@
 //! | the cluster has since recovered its quorum, or elected such a replica | none, because the leader may have the other history |
 //!
 //! A log that was fetched again would prove too much at the next start. So the file `odradek-unproven` is written
-//! before that, and stays until every replica is proven.
+//! before that, and stays until every replica is proven. The same holds for a log that gets the note of a recovery
+//! or of such an election: the next start would take the note for one that the broker has handled.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -26,6 +27,7 @@ use engine::waiters::Signal;
 use replication::controller::notes::Note;
 use replication::cores::PartitionKey;
 use replication::image::Image;
+use replication::record::MetadataRecord;
 
 use super::MetadataReplica;
 use super::files::{failed, read_if_there};
@@ -56,6 +58,8 @@ pub(super) struct Proof {
     stored: Cell<Option<Doubt>>,
     /// The [`breaks`] that the broker has handled; `None` until it opens its logs.
     breaks: RefCell<Option<Breaks>>,
+    /// The end of the last records that have a break. The file stays at least until they are applied.
+    break_end: Cell<Offset>,
     /// Signals that there are unproven replicas.
     begun: Signal,
 }
@@ -63,8 +67,15 @@ pub(super) struct Proof {
 type Breaks = [Option<String>; 2];
 
 /// The notes that change whenever a leader may begin with records of another history than its followers.
+const BREAKS: [Note; 2] = [Note::Recoveries, Note::UnprovenLeader];
+
 fn breaks(image: &Image) -> Breaks {
-    [Note::Recoveries, Note::UnprovenLeader].map(|note| note.value(image).map(str::to_owned))
+    BREAKS.map(|note| note.value(image).map(str::to_owned))
+}
+
+/// Whether one of these records changes the [`breaks`].
+pub(super) fn has_break(records: &[MetadataRecord]) -> bool {
+    records.iter().any(|record| BREAKS.iter().any(|note| note.is_written_by(record)))
 }
 
 impl Proof {
@@ -97,16 +108,22 @@ impl Proof {
                 "this node has partitions but no metadata log, so nothing proves that their records are \
                  the cluster's; each replica is compared with its leader before it joins the ISR"
             );
-            proof.store(log, Doubt::Lost).await.map_err(|error| failed(&path(log), &error))?;
+            let stored = proof.store(log, Doubt::Lost, WithoutRoom::Waits).await;
+            stored.map_err(|error| failed(&path(log), &error))?;
         }
         Ok(proof)
     }
 
-    async fn store(&self, log: &MetaLog, doubt: Doubt) -> io::Result<()> {
+    async fn store(
+        &self,
+        log: &MetaLog,
+        doubt: Doubt,
+        without_room: WithoutRoom,
+    ) -> io::Result<()> {
         if self.stored.get() < Some(doubt) {
             let (path, bytes): (_, &[u8]) =
                 (path(log), if doubt == Doubt::Lost { b"L" } else { b"" });
-            log.room.write(WithoutRoom::Waits, || log.files.rt.replace_file(&path, bytes)).await?;
+            log.room.write(without_room, || log.files.rt.replace_file(&path, bytes)).await?;
             self.stored.set(Some(doubt));
         }
         Ok(())
@@ -130,10 +147,26 @@ impl MetadataReplica {
 
     /// Durably notes that the log is about to lose records that the broker may have applied.
     pub(super) async fn store_doubt(&self, doubt: Doubt) -> Result<(), String> {
+        self.store_on_broker(doubt, WithoutRoom::Waits).await
+    }
+
+    /// Durably notes that the log is about to get records up to `end` that [have a break](has_break).
+    pub(super) async fn store_break(
+        &self,
+        end: Offset,
+        without_room: WithoutRoom,
+    ) -> Result<(), String> {
+        self.proof().break_end.set(end);
+        let stored = self.store_on_broker(Doubt::Uncompared, without_room).await;
+        self.proof().begun.raise();
+        stored
+    }
+
+    async fn store_on_broker(&self, doubt: Doubt, without_room: WithoutRoom) -> Result<(), String> {
         if !self.core.node.config.roles().broker {
             return Ok(());
         }
-        let stored = self.proof().store(&self.log, doubt).await;
+        let stored = self.proof().store(&self.log, doubt, without_room).await;
         stored.map_err(|error| format!("cannot write {}: {error}", path(&self.log).display()))
     }
 
@@ -215,7 +248,9 @@ impl MetadataReplica {
             let is_stored = proof.stored.get().is_some();
             let updated = match is_stored {
                 true if unproven.is_empty() => self.remove_doubt().await,
-                false if unproven.is_in_doubt() => proof.store(&self.log, Doubt::Uncompared).await,
+                false if unproven.is_in_doubt() => {
+                    proof.store(&self.log, Doubt::Uncompared, WithoutRoom::Waits).await
+                }
                 _ => Ok(()),
             };
             if let Err(error) = updated {
@@ -231,7 +266,9 @@ impl MetadataReplica {
     async fn remove_doubt(&self) -> io::Result<()> {
         // A snapshot may be replacing the log, which needs the file again.
         let _turn = self.turn.lock().await;
-        if !self.core.node.past.unproven.is_empty() {
+        if !self.core.node.past.unproven.is_empty()
+            || self.applied.get() < self.proof().break_end.get()
+        {
             return Ok(());
         }
         match self.core.rt.remove_file(&path(&self.log)).await {

@@ -354,8 +354,8 @@ fn the_last_replica_in_sync_keeps_its_records_and_leads_without_its_metadata_log
     assert!((1..4).all(|it| machines.logs(it) == logs && machines.set_aside(it) == 0));
 }
 
-#[test]
-fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() {
+/// Elects the first broker with the records of another history, while the other two are down. Also returns its logs.
+fn with_leader_of_another_history() -> (Machines, [Log; 3]) {
     let machines = with_brokers(&[
         ("retention.ms", "-1"),
         ("min.insync.replicas", "1"),
@@ -374,9 +374,33 @@ fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() 
     machines.remove(1, LOG);
     start_apart(&machines, 1);
     machines.until_in_sync(1);
+    (machines, other.0)
+}
+
+#[test]
+fn followers_compare_their_records_if_a_replica_of_another_history_is_elected() {
+    let (machines, other) = with_leader_of_another_history();
     (2..4).for_each(|machine| start_apart(&machines, machine));
     machines.until_in_sync(3);
-    assert!((2..4).all(|it| machines.logs(it) == other.0 && machines.set_aside(it) == 3));
+    assert!((2..4).all(|it| machines.logs(it) == other && machines.set_aside(it) == 3));
+}
+
+#[test]
+fn a_crash_after_such_an_election_was_fetched_does_not_prove_a_followers_records() {
+    let (machines, other) = with_leader_of_another_history();
+    let registrations = || core_of(1).image().brokers().iter().map(|it| it.epoch).max();
+    let before = registrations();
+    start_apart(&machines, 2);
+    let has_registered = (0..30_000).any(|_| {
+        machines.pass(Duration::from_millis(1));
+        registrations() != before
+    });
+    machines.kill(2);
+    assert!(has_registered && machines.set_aside(2) < 3);
+    (2..4).for_each(|machine| start_apart(&machines, machine));
+    machines.until_in_sync(3);
+    assert_eq!((machines.logs(2), machines.set_aside(2)), (other, 3));
+    assert!(!machines.exists(2, MARKER));
 }
 
 #[test]
