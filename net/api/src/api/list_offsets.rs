@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::{BTreeSet, join_all};
+use cold::BTreeSet;
 use engine::ids::LeaderEpoch;
 use engine::partition::{FoundOffset, Leadership, OffsetQuery, ReadBound};
 use wire::error_code::ErrorCode;
@@ -18,6 +18,7 @@ use wire::primitives::Uuid;
 
 use super::ApiCore;
 use super::Cx;
+use super::disk_reads::run_limited;
 use super::scatter::Scatter;
 use crate::broker::leadership::{self, Access};
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};
@@ -150,7 +151,17 @@ fn partition_response(
 /// Runs on the core that owns the partitions.
 impl Serve<ApiCore> for ListOffsets {
     fn serve(core: Rc<ApiCore>, Self(parts): Self) -> impl Future<Output = FoundOffsets> + 'static {
-        cold::boxed(async move { join_all(parts.into_iter().map(|part| find(&core, part))).await })
+        cold::boxed(async move {
+            let began = core.rt.now();
+            let mut found: FoundOffsets = parts.iter().map(|_| Ok(None)).collect();
+            let lookups = parts.into_iter().map(|part| {
+                // The wait behind other lookups counts towards the request's timeout.
+                let timeout = part.timeout.saturating_sub(core.rt.now().since(began));
+                find(&core, ListOffset { timeout, ..part })
+            });
+            run_limited(lookups, |at, outcome| found[at] = outcome).await;
+            found
+        })
     }
 }
 

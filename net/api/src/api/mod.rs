@@ -52,6 +52,7 @@ pub mod authz;
 mod claim;
 pub mod coordinators;
 mod cx;
+mod disk_reads;
 pub mod facts;
 mod flexible;
 pub mod groups;

@@ -255,13 +255,8 @@ impl Records {
     /// If the slices pin more than `bytes_max` of cache, copies those that pin much more than their
     /// own length.
     fn relieve(&mut self, bytes_max: usize) {
-        if self.pinned_bytes() <= bytes_max {
-            return;
-        }
-        for slice in &mut self.slices {
-            if slice.len() <= slice.region_bytes() / WORTH_COPYING {
-                *slice = Slice::from_vec(slice.to_vec());
-            }
+        if self.pinned_bytes() > bytes_max {
+            copy_small_slices(&mut self.slices);
         }
     }
 
@@ -270,6 +265,13 @@ impl Records {
         let token = token as usize;
         let start = token.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.slices[start..self.ends[token]]
+    }
+}
+
+/// Copies the slices that pin much more of the cache than their own length.
+pub fn copy_small_slices(slices: &mut [Slice]) {
+    for slice in slices.iter_mut().filter(|it| it.len() <= it.region_bytes() / WORTH_COPYING) {
+        *slice = Slice::from_vec(slice.to_vec());
     }
 }
 

@@ -5,15 +5,16 @@ use std::rc::Rc;
 use engine::error::ReadError;
 use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadResult, ReadSpec, Readiness};
-use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
 use crate::api::ApiCore;
+use crate::api::disk_reads::{READS_MAX, run_limited};
 use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant, Source};
 use crate::conn::budget::PRESSED_BYTES;
+use crate::conn::reply::copy_small_slices;
 use crate::core::replica_throttle::{ReplicaThrottle, Side};
 use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
@@ -124,15 +125,30 @@ fn read_cached(core: &ApiCore, call: &FetchCall, found: &mut Fetched) -> Vec<Dis
     from_disk
 }
 
-/// Runs the reads concurrently.
+/// Runs the reads concurrently, up to a limit. It must begin in the step that has checked their partitions.
 async fn read_from_disk(core: &ApiCore, reads: Vec<DiskRead>, found: &mut Fetched) {
-    let mut running = Vec::with_capacity(reads.len());
-    for (slot, partition, spec) in reads {
-        running.push(async move { (slot, partition.read_ready(spec).await) });
-    }
-    for (slot, mut outcome) in join_all(running).await {
-        take_read(core, &mut outcome, &mut found[slot]);
-    }
+    let checked: Vec<_> = reads.iter().map(|(slot, it, _)| (*slot, it.leader_epoch())).collect();
+    let running =
+        reads.into_iter().zip(&checked).map(|((_, partition, spec), (_, epoch))| async move {
+            // The log may have been truncated while this read waited for its turn.
+            match partition.leader_epoch() == *epoch {
+                true => Some(partition.read_ready(spec).await),
+                false => None,
+            }
+        });
+    run_limited(running, |at, outcome| {
+        let result = &mut found[checked[at].0];
+        let Some(mut outcome) = outcome else {
+            *result = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            return;
+        };
+        // The results would otherwise hold the windows of all reads.
+        if let (Ok(read), true) = (&mut outcome, checked.len() > READS_MAX) {
+            copy_small_slices(&mut read.slices);
+        }
+        take_read(core, &mut outcome, result);
+    })
+    .await;
 }
 
 /// Looks up the available records without any I/O, and notes them in `found`, which must be empty. A
