@@ -73,6 +73,19 @@ fn the_offset_files_lose_a_deleted_topic_within_a_minute_or_before_its_name_is_u
 }
 
 #[test]
+fn a_start_removes_the_cleaners_offset_of_an_earlier_topic_with_the_same_name() {
+    let mut node = Whole::start(1, 1, &["log.dirs=/data"]);
+    create(&node, "t", 1);
+    node.crash(Crash::PowerLoss);
+    let path = Path::new("/data/cleaner-offset-checkpoint");
+    let written = node.on_node(|rt| async move { rt.replace_file(path, b"0\n1\nt 0 10\n").await });
+    written.expect("it is written");
+    node.boot();
+    let bytes = node.on_node(|rt| async move { rt.read_file(path, 1 << 20).await });
+    assert_eq!(bytes.expect("it is there"), b"0\n0\n");
+}
+
+#[test]
 fn a_deletion_and_a_creation_visit_no_other_topic() {
     let costs = [MANY / 100, MANY].map(|partitions| {
         let node = Whole::start(2, 1, &[]);

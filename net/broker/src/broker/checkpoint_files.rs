@@ -82,17 +82,13 @@ pub(super) async fn note_removed(core: &BrokerCore, change: &Change) {
 /// Rewrites the files if they may list an earlier log under the name of one that `change` places.
 pub(super) async fn forget_namesakes(core: &Rc<BrokerCore>, change: &Change) {
     let (files, mut pace) = (&core.offset_files, core.rt.pace());
-    let is_start = core.joined.get().is_none();
     for (key, _) in &change.placed {
         let Some(topic) = change.published.image.topics().get(key.topic) else { continue };
         let (name, partition) = (&topic.name, key.partition.0);
-        // The last process may have crashed between a deletion and its next write.
-        let was_listed = !files.are_renewed.get()
-            && core.node.dirs.iter().any(|dir| {
-                let is_same_log =
-                    is_start && (dir.knows(key.topic, partition) || dir.holds(name, partition));
-                !is_same_log && dir.lists(name, partition)
-            });
+        // The files have only names. A line from before the start may be of a topic that was deleted while this
+        // node was down, or just before a crash.
+        let was_listed =
+            !files.are_renewed.get() && core.node.dirs.iter().any(|dir| dir.lists(name, partition));
         if was_listed || files.may_list_removed(name, partition) {
             return write(core).await;
         }
