@@ -259,7 +259,7 @@ fn a_connection_ends_before_its_login_if_another_node_responds() {
 }
 
 /// Responds to the next ApiVersions request as a broker would that has version 5, and gives this id.
-async fn respond(
+pub(super) async fn respond(
     stream: &Stream,
     correlation_id: i32,
     version: i16,

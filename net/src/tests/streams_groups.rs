@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use engine::rt::Rt;
+use engine::rt::{Rt, Stream};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::list::List;
@@ -22,6 +22,7 @@ use wire::primitives::Uuid;
 
 use super::controllers::Remote;
 use super::groups::find_coordinator;
+use super::peers::respond;
 use crate::core::node::supported_features;
 use crate::testing::{Client, Whole};
 
@@ -193,10 +194,21 @@ fn a_member_needs_permissions_for_the_topics_of_its_topology() {
     });
 }
 
-/// Registers and unfences a broker that looks like an earlier release. Its endpoint is the controller's
-/// listener, whose ApiVersions response lacks the share coordinator's APIs too.
+/// Registers and unfences a broker that looks like an earlier release. Its ApiVersions responses give no node id,
+/// and lack the share coordinator's APIs.
 async fn register_older_broker(rt: &Rt, controller: SocketAddr, cluster_id: &str) {
-    let (host, port) = (controller.ip().to_string(), controller.port());
+    let ip = Client::connect(rt, controller).await.stream.local_addr().ip();
+    let socket = rt.listen(SocketAddr::new(ip, 0), 16).await.expect("a free port");
+    let (addr, own) = (socket.local_addr(), rt.clone());
+    let serving = async move {
+        while let Ok((handoff, _)) = socket.accept().await {
+            let stream = Stream::adopt(&own, handoff).expect("usable");
+            respond(&stream, 1, 3, ErrorCode::NONE, -1).await;
+            respond(&stream, 2, 5, ErrorCode::NONE, -1).await;
+        }
+    };
+    rt.spawn("older broker", serving).detach();
+    let (host, port) = (addr.ip().to_string(), addr.port());
     let listener = Listener { name: "PLAINTEXT", host: &host, port, security_protocol: 0 };
     let features = supported_features();
     let features = features.iter().map(|(name, levels)| Feature {

@@ -59,7 +59,11 @@ impl MetadataReplica {
             if known.len() >= CONFLICTS_MAX {
                 return;
             }
-            logging::error!("{}; {}", conflict.describe(), conflict.remedy());
+            // The leader knows of the conflict only by another node's word.
+            match conflict.node == self.core.node.id.0 {
+                true => logging::error!("{}; {}", conflict.describe(), conflict.remedy()),
+                false => logging::warn!("{}; {}", conflict.describe(), conflict.remedy()),
+            }
         }
         known.insert(conflict.node, (conflict, now));
     }

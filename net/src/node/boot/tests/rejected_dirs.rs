@@ -28,8 +28,11 @@ pub(super) fn tree(node: &Whole) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
                     found.insert(path.clone(), None);
                     todo.push(path);
                 } else {
-                    let bytes = rt.read_file(&path, 1 << 30).await.expect("readable");
-                    found.insert(path, Some(bytes));
+                    match rt.read_file(&path, 1 << 30).await {
+                        // A running node has renamed a temporary file since the listing.
+                        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                        bytes => drop(found.insert(path, Some(bytes.expect("readable")))),
+                    }
                 }
             }
         }
