@@ -14,7 +14,9 @@ use wire::msg::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
 };
 use wire::msg::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
-use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::msg::fetch::{
+    DEBUGGING_REPLICA, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
+};
 use wire::msg::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use wire::primitives::Records;
 
@@ -63,10 +65,19 @@ async fn write(client: &mut Client, bytes: usize, acks: i16) -> i32 {
 
 /// Fetches the whole topic, and returns its size and the throttle time in milliseconds.
 async fn read(client: &mut Client) -> (usize, i32) {
+    read_as(client, FetchRequest::default().replica_id, false).await
+}
+
+async fn read_as(client: &mut Client, replica_id: i32, to_log_end: bool) -> (usize, i32) {
     let partition_max_bytes = 10 << 20;
     let part = FetchPartition { partition_max_bytes, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..Default::default() };
-    let request = FetchRequest { topics: vec![topic].into(), ..FetchRequest::default() };
+    let request = FetchRequest {
+        replica_id,
+        to_log_end,
+        topics: vec![topic].into(),
+        ..FetchRequest::default()
+    };
     let outcome = client.call(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("t");
@@ -176,6 +187,22 @@ fn a_consumer_gets_a_quotas_worth_and_waits() {
         assert!((100_000..=120_000).contains(&bytes) && outcome > 0, "{bytes} {outcome}");
         let waited = silence(&rt, &mut client).await;
         assert!(is_near(waited, u64::try_from(outcome).expect("above 0")), "{waited:?} {outcome}");
+    });
+}
+
+#[test]
+fn a_replica_that_compares_its_log_is_exempt_from_the_quota_of_consumers() {
+    let node = Whole::start(53, 1, &["quota.window.num=2"]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        write(&mut client, 50_000, 1).await;
+        limit(&mut client, &[("user", None)], "consumer_byte_rate", 10_000.0).await;
+        for _ in 0..3 {
+            let (bytes, outcome) = read_as(&mut client, DEBUGGING_REPLICA, true).await;
+            assert!(bytes > 50_000 && outcome == 0, "{bytes} {outcome}");
+        }
+        assert!(read_as(&mut client, -1, true).await.1 > 0, "the field exempts no consumer");
     });
 }
 

@@ -127,8 +127,8 @@ impl Request {
             _ => false,
         };
         // `of_replica` exempts the connection from quotas, so it needs CLUSTER_ACTION as well as a
-        // replica id.
-        cx.conn.of_replica.set(is_node && replica.is_some());
+        // replica id. A follower that compares its log has no id, and stays out of the ISR meanwhile.
+        cx.conn.of_replica.set(is_node && (replica.is_some() || request.to_log_end));
         cx.conn.of_registered.set(is_node && replica.is_some_and(|it| is_registered(cx, it)));
         cx.conn.loans.set_allowed(cx.conn.of_registered.get());
         // Only now is it known whose memory the request may use.
