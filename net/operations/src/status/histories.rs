@@ -36,9 +36,7 @@ mod tests {
 
     #[test]
     fn a_rejected_node_is_not_merely_down_and_keeps_its_disks() {
-        for (node_end, advice) in
-            [(90, "node 3 has more"), (10, "move its __cluster_metadata-0 away")]
-        {
+        for node_end in [90, 10] {
             let mut survey = Survey { has_controller: true, ..Survey::default() };
             survey.cluster.nodes.push(RegisteredNode {
                 id: 3,
@@ -51,7 +49,7 @@ mod tests {
             let status = Status::of(&survey, &Ages::new(), 0);
             let Problem { kind, fix, .. } = &status.problems[0];
             assert_eq!((status.verdict(), *kind), ("failing", "other-history"));
-            assert!(fix.contains(advice) && !fix.contains("empty"), "{fix}");
+            assert!(fix.contains("keep the disks of all nodes") && !fix.contains("empty"), "{fix}");
             assert!(status.problems.iter().all(|it| it.kind != "node-down"));
         }
     }

@@ -577,20 +577,10 @@ impl HistoryConflict {
         )
     }
 
-    /// The advice for the operator. It deletes nothing, because a log also grows while its cluster is idle.
+    /// The advice for the operator. It prefers neither side, because a log also grows while its cluster is idle.
     #[must_use]
-    pub fn remedy(&self) -> String {
-        let (node, section) = (self.node, "\"Two histories\" in the manual");
-        match self.node_end > self.leader_end && self.leader_end >= 0 {
-            true => format!(
-                "stop the producers, and keep the disks of all nodes; node {node} has more metadata, so \
-                 see {section} to continue with its history"
-            ),
-            false => format!(
-                "stop the producers, keep the disks of all nodes, and choose a history by {section}. To \
-                 give up that of node {node}, stop it, move its __cluster_metadata-0 away, and start it"
-            ),
-        }
+    pub fn remedy(&self) -> &'static str {
+        "stop the producers, keep the disks of all nodes, and choose a history by \"Two histories\" in the manual"
     }
 }
 
