@@ -62,7 +62,8 @@ impl OwnEnd {
             }
             _ if self.is_eligible => Comparison::Proven,
             LeaderHas::Nothing if !is_committed => Comparison::SetAside(high_watermark),
-            // A quota also empties a response.
+            // A quota of Kafka or of an older release also empties a response. In a compacted log, the batch
+            // may be gone for good, so waiting might never end.
             LeaderHas::Nothing if !self.is_compacted => Comparison::Undecided,
             LeaderHas::Batch(_) => Comparison::SetAside(self.start_of_other_history()),
             LeaderHas::Nothing | LeaderHas::Remote => Comparison::SetAside(self.log_start),

@@ -30,6 +30,7 @@ impl MetadataReplica {
         epoch: LeaderEpoch,
         decision: Decision<()>,
     ) -> Result<Proposal, ProposeError> {
+        self.store_inherited_end().await;
         let (base, timestamp_ms) = (self.appended(epoch)?.end, self.core.rt.wall_ms());
         let decided = decision.batches(BatchPlace { base, epoch, timestamp_ms })?;
         if has_break(&decision.records) {

@@ -664,6 +664,9 @@ impl Follower {
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
         let Scanned { whole, control, break_end } =
             scan_batches(records, self.replica.log.end(), epoch)?;
+        if !whole.is_empty() {
+            self.replica.store_inherited_end().await;
+        }
         if let Some(end) = break_end {
             self.replica.store_break(end, WithoutRoom::Waits).await.map_err(FollowError::Defect)?;
         }

@@ -14,7 +14,8 @@
 //!
 //! A log that was fetched again would prove too much at the next start. So the file `odradek-unproven` is written
 //! before that, and stays until every replica is proven. The same holds for a log that gets the note of a recovery
-//! or of such an election: the next start would take the note for one that the broker has handled.
+//! or of such an election: the next start would take the note for one that the broker has handled. Every other log
+//! grows too before the broker has looked at its replicas, so until then the file has the log's end at the start.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -41,10 +42,31 @@ use crate::dirs::Dirs;
 /// Why a node's metadata log does not prove its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
+    /// The log has grown beyond this offset since a start that has not yet looked at all replicas.
+    Beyond(Offset),
     /// The log could not be compared with the cluster's. That also happens to nodes with sound disks.
     Uncompared,
     /// The log is lost, or belongs to other log directories. The node counts as one with a bad disk.
     Lost,
+}
+
+impl Doubt {
+    fn encode(self) -> Vec<u8> {
+        match self {
+            Self::Beyond(end) => end.0.to_string().into_bytes(),
+            Self::Uncompared => Vec::new(),
+            Self::Lost => b"L".to_vec(),
+        }
+    }
+
+    /// Bytes that mean nothing else count as the greatest doubt.
+    fn decode(bytes: &[u8]) -> Self {
+        match str::from_utf8(bytes).map(str::parse) {
+            Ok(Ok(end)) => Self::Beyond(Offset(end)),
+            _ if bytes.is_empty() => Self::Uncompared,
+            _ => Self::Lost,
+        }
+    }
 }
 
 /// What this node's metadata log proves.
@@ -54,6 +76,8 @@ pub(super) struct Proof {
     image: RefCell<Option<Image>>,
     /// The end of the records that an earlier process has written, and may have applied.
     pub(super) inherited_end: Cell<Offset>,
+    /// Whether the file must still get `inherited_end` before the log grows.
+    is_end_due: Cell<bool>,
     /// What the file says; `None` if there is none.
     stored: Cell<Option<Doubt>>,
     /// The [`breaks`] that the broker has handled; `None` until it opens its logs.
@@ -91,14 +115,17 @@ impl Proof {
             return Ok(proof);
         }
         let found = read_if_there(&core.rt, &path(log), BYTES_MAX).await?;
-        proof
-            .stored
-            .set(found.map(|it| if it.is_empty() { Doubt::Uncompared } else { Doubt::Lost }));
-        let is_proof = proof.stored.get().is_none();
-        proof.image.replace(Some(if is_proof {
-            replayed.loader.image().clone()
-        } else {
-            Image::default()
+        proof.stored.set(found.as_deref().map(Doubt::decode));
+        proof.is_end_due.set(found.is_none() && dirs.may_have_partitions());
+        proof.image.replace(Some(match proof.stored.get() {
+            None => replayed.loader.image().clone(),
+            Some(Doubt::Beyond(end)) => {
+                let earlier = Replayed::from_log_until(&log.files, log.partition(), end).await;
+                // A later snapshot proves nothing.
+                let earlier = earlier.ok().filter(|it| it.end() <= end);
+                earlier.map(|it| it.loader.image().clone()).unwrap_or_default()
+            }
+            Some(Doubt::Uncompared | Doubt::Lost) => Image::default(),
         }));
         if replayed.end() == Offset::ZERO
             && dirs.may_have_partitions()
@@ -121,9 +148,8 @@ impl Proof {
         without_room: WithoutRoom,
     ) -> io::Result<()> {
         if self.stored.get() < Some(doubt) {
-            let (path, bytes): (_, &[u8]) =
-                (path(log), if doubt == Doubt::Lost { b"L" } else { b"" });
-            log.room.write(without_room, || log.files.rt.replace_file(&path, bytes)).await?;
+            let (path, bytes) = (path(log), doubt.encode());
+            log.room.write(without_room, || log.files.rt.replace_file(&path, &bytes)).await?;
             self.stored.set(Some(doubt));
         }
         Ok(())
@@ -148,6 +174,17 @@ impl MetadataReplica {
     /// Durably notes that the log is about to lose records that the broker may have applied.
     pub(super) async fn store_doubt(&self, doubt: Doubt) -> Result<(), String> {
         self.store_on_broker(doubt, WithoutRoom::Waits).await
+    }
+
+    /// Durably notes the end of the inherited log, before the first records follow it. The log's volume may be older
+    /// than that of the partitions, and after a crash the new records would seem to prove theirs.
+    pub(super) async fn store_inherited_end(&self) {
+        let proof = self.proof();
+        if proof.is_end_due.take() && !self.core.node.decides_alone() {
+            // A full disk must not keep the node from the metadata that lets it delete data.
+            let doubt = Doubt::Beyond(proof.inherited_end.get());
+            drop(self.store_on_broker(doubt, WithoutRoom::Fails).await);
+        }
     }
 
     /// Durably notes that the log is about to get records up to `end` that [have a break](has_break).
@@ -245,10 +282,9 @@ impl MetadataReplica {
             if self.core.is_draining() || self.follower_state.ended.get() {
                 return;
             }
-            let is_stored = proof.stored.get().is_some();
-            let updated = match is_stored {
-                true if unproven.is_empty() => self.remove_doubt().await,
-                false if unproven.is_in_doubt() => {
+            let updated = match proof.stored.get() {
+                Some(_) if unproven.is_empty() => self.remove_doubt().await,
+                None if unproven.is_in_doubt() => {
                     proof.store(&self.log, Doubt::Uncompared, WithoutRoom::Waits).await
                 }
                 _ => Ok(()),
@@ -279,7 +315,7 @@ impl MetadataReplica {
     }
 }
 
-/// A marker that Kafka and older releases ignore. It is empty for [`Doubt::Uncompared`].
+/// A marker that Kafka and older releases ignore.
 const FILE: &str = "odradek-unproven";
 const BYTES_MAX: usize = 64 << 10;
 const INTERVAL: Duration = Duration::from_millis(200);

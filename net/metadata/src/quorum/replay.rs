@@ -141,13 +141,22 @@ impl Replayed {
         files: &MetaFiles,
         partition: &Rc<Partition>,
     ) -> Result<Self, BootError> {
+        Self::from_log_until(files, partition, partition.offsets().log_end).await
+    }
+
+    /// Like [`Replayed::from_log`], for the batches below `end`. The newest snapshot may end later.
+    pub(crate) async fn from_log_until(
+        files: &MetaFiles,
+        partition: &Rc<Partition>,
+        end: Offset,
+    ) -> Result<Self, BootError> {
         let damaged = |error: &dyn Display| {
             BootError::DamagedMetadata(format!("{}: {error}", files.dir.display()))
         };
         let mut replayed = Self::begin(files).await?;
         let offsets = partition.offsets();
         replayed.check_range(files, offsets.log_start, offsets.log_end)?;
-        while replayed.end() < offsets.log_end {
+        while replayed.end() < end.min(offsets.log_end) {
             let from = replayed.end();
             let spec = ReadSpec {
                 from,
@@ -163,7 +172,9 @@ impl Replayed {
                 read.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             for batch in Batches::new(&bytes) {
                 let batch = batch.map_err(|error| damaged(&error))?;
-                replayed.take(&batch)?.map_err(|error| damaged(&error))?;
+                if replayed.end() < end {
+                    replayed.take(&batch)?.map_err(|error| damaged(&error))?;
+                }
             }
             if replayed.end() == from {
                 return Err(BootError::Metadata(format!("nothing can be read at offset {from}")));

@@ -260,6 +260,29 @@ fn a_snapshot_of_the_metadata_proves_no_records() {
 /// The metadata log is on a volume of its own, whose snapshot is older than that of the partitions.
 #[test]
 fn a_metadata_log_proves_no_records_of_later_leader_epochs() {
+    let machines = with_older_metadata_log();
+    machines.start(2);
+    machines.assert_the_third_has_given_up_its_records();
+}
+
+#[test]
+fn an_older_metadata_log_that_has_caught_up_before_a_crash_proves_no_more() {
+    let machines = with_older_metadata_log();
+    let registrations = || core_of(0).image().brokers().iter().map(|it| it.epoch).max();
+    let before = registrations();
+    machines.start(2);
+    let has_registered = (0..30_000).any(|_| {
+        machines.pass(Duration::from_millis(1));
+        registrations() != before
+    });
+    machines.kill(2);
+    assert!(has_registered && machines.exists(2, MARKER) && machines.set_aside(2) < 3);
+    machines.start(2);
+    machines.assert_the_third_has_given_up_its_records();
+}
+
+/// Leaves the third machine stopped, with records of another history and a metadata log from before they parted.
+fn with_older_metadata_log() -> Machines {
     let machines = Machines::with_records(1);
     let copy = |from: &'static str, to: &'static str| {
         let rt = machines.on_disk(2);
@@ -276,8 +299,7 @@ fn a_metadata_log_proves_no_records_of_later_leader_epochs() {
     machines.restore_the_older_ones_first();
     [LOG, "/disk0/odradek-metadata-end"].into_iter().for_each(|it| machines.remove(2, it));
     copy("/older", LOG).expect("copied");
-    machines.start(2);
-    machines.assert_the_third_has_given_up_its_records();
+    machines
 }
 
 /// Follows "Restore from volume snapshots" in the manual.
@@ -304,8 +326,9 @@ fn a_restart_compares_nothing_and_a_lost_metadata_log_costs_no_records() {
     machines.kill(2);
     machines.start(2);
     machines.until("it serves", || id(2).is_some());
-    assert!(core_of(2).node.past.unproven.is_empty() && !machines.exists(2, MARKER));
+    assert!(core_of(2).node.past.unproven.is_empty());
     machines.until_in_sync(3);
+    assert!(!machines.exists(2, MARKER));
 
     machines.kill(2);
     machines.remove(2, LOG);
