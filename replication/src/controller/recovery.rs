@@ -11,7 +11,8 @@
 //! controller can continue the recovery.
 //!
 //! A log that may be of another history can have any epoch and any length. Its disk is one of the bad
-//! ones, so another candidate's log is preferred.
+//! ones, so another candidate's log is preferred. That does not hold after a recovery of the quorum, for
+//! which the operator removes the metadata logs of the nodes that have the newest records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,7 +209,14 @@ impl Controller {
             let (_, log) = reported.logs.get(&BrokerId(change.leader))?;
             Some(log.integrity.may_be_of_other_history() && log.last_epoch.is_some())
         };
-        if elections.iter().any(|it| elects_unproven(it) == Some(true)) {
+        let partitions = elections.iter().filter(|it| elects_unproven(it) == Some(true)).count();
+        if partitions > 0 {
+            tracing::warn!(
+                partitions,
+                "elected leaders whose brokers have lost their metadata log or run on an older copy of \
+                 their disk. If those brokers were part of another history, their records replace \
+                 this one's, which the followers set aside as *.aside.odradek"
+            );
             let note = Note::UnprovenLeader.record(&self.image, Some(&self.next.to_string()));
             elections.splice(..0, note);
         }

@@ -133,6 +133,12 @@ impl Waiting {
                         .await
                         .map_err(|it| it.to_string())?;
                     self.check_shorter_than(&own)?;
+                    logging::info!(
+                        partition = &*partition.name(),
+                        "truncated from {} to {}, where the log diverges from the leader's",
+                        own.log_end,
+                        partition.offsets().log_end
+                    );
                     continue;
                 }
             };
