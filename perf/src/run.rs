@@ -210,6 +210,8 @@ impl Session<'_> {
             result.loads.extend(churn);
         }
         observe(Moment::Drained);
+        // During a long run, the broker has closed the idle connection.
+        *control = Control::open(&self.options.bootstrap, &self.options.access)?;
         self.verify(control, progress, result)
     }
 
