@@ -133,18 +133,6 @@ def segment(run: Run) -> Figures:
     return figures | deletion(node, lambda: node.delete_records("large", -1), first_file)
 
 
-def topic(run: Run) -> Figures:
-    """The deletion of a topic with 200 partitions of 2 MB, as many as a broker gives up when a fourth one joins."""
-    (node,) = run.cluster(1, {"log.retention.check.interval.ms": 1000})
-    node.create("small", 200, file_delete_delay_ms=2000)
-    node.create("other")
-    node.produce("small", range(200), [Batches(100_000).at(NOW_MS)] * 20)
-    node.stop()
-    node.start()
-    node.connect()
-    return deletion(node, lambda: node.ask(20, 1, array([string("small")]) + pack(">i", 60_000)), "small-*")
-
-
 def deletion(node: Broker, delete: Callable[[], object], files: str) -> Figures:
     """The slowest Produce to the topic `other`, before `delete` and until the `files` are gone."""
     one = [Batches(4096).at(NOW_MS)]
@@ -295,7 +283,7 @@ def failover(run: Run) -> Figures:
 
 
 CASES: dict[str, Callable[[Run], Figures]] = {
-    case.__name__: case for case in (idle, events, segment, topic, lagging, pauses, failover)
+    case.__name__: case for case in (idle, events, segment, lagging, pauses, failover)
 }
 
 
