@@ -235,7 +235,7 @@ fn hardware_address(address: Ipv4Addr) -> String {
 }
 
 const BRIDGE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
-/// That of the chart's readiness probe.
+/// This value is taken from the chart's readiness probe.
 const PROBE_PERIOD: Duration = Duration::from_secs(2);
 const TEMPLATES: &str = include_str!("../../../../dist/chart/templates/_helpers.tpl");
 const VALUES: &str = include_str!("../../../../dist/chart/values.yaml");

@@ -46,7 +46,7 @@ impl Writer {
         self.steps().errors.clone()
     }
 
-    /// The longest pause since then. One that has not ended counts until now.
+    /// The longest pause since the given time. A pause that has not ended counts until now.
     pub(super) fn longest_pause(&self, since: Instant) -> Range<Instant> {
         self.pauses(since).into_iter().max_by_key(|it| it.end - it.start).expect("there were steps")
     }

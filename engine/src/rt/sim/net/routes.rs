@@ -26,7 +26,7 @@ pub enum Firewall {
 pub(super) struct Routes {
     /// The nodes whose address was changed, or taken away.
     moved: BTreeMap<NodeId, Option<IpAddr>>,
-    /// The addresses that nodes were given. Packets for those that no node has any more vanish.
+    /// The addresses that nodes were given. A packet is dropped if no node has its address any more.
     given: BTreeSet<IpAddr>,
     proxies: BTreeSet<NodeId>,
     /// By the caller, the node that it calls, and the port.

@@ -42,5 +42,5 @@ impl Plan {
     }
 }
 
-/// The partitions that one step resolves, checks, waits for, or adds to a session.
+/// The partitions that one step resolves, checks or waits for.
 pub(super) const STEP_PARTITIONS: usize = 512;
