@@ -1,6 +1,6 @@
 //! A rolling restart and a rolling upgrade by the manual's steps, under three kinds of clients.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ const CLIENTS: [Client; 3] = [Client::Librdkafka, Client::Java, Client::Kafkajs]
 #[test]
 fn no_error_reaches_an_application_in_a_restart() {
     if is_wanted() {
-        roll(&mut Cluster::of(3));
+        roll(&mut Cluster::of(3), &[binary()]);
     }
 }
 
@@ -49,13 +49,14 @@ fn no_error_reaches_an_application_in_an_upgrade() {
     eventually("three nodes of the earlier release run", LIMIT, || {
         all_show(&cluster, &old_version).then_some(())
     });
-    roll(&mut cluster);
+    // Only for 0.2.0 does the manual promise a way back without manual steps.
+    let there_and_back = [binary(), &old, binary()];
+    roll(&mut cluster, &there_and_back[..if old_version == "0.2.0" { 3 } else { 1 }]);
     assert!(all_show(&cluster, env!("CARGO_PKG_VERSION")), "{}", cluster.status());
-    // Two releases may have the same version.
-    assert!(cluster.nodes.iter().all(|node| node.runs(binary())));
 }
 
-fn roll(cluster: &mut Cluster) {
+/// Restarts all nodes with each of these programs in turn, under the same applications.
+fn roll(cluster: &mut Cluster, programs: &[&Path]) {
     cluster.wait_for_redundancy();
     let (servers, partitions) = (cluster.servers(), Load::LIGHT.partitions);
     let mut applications = CLIENTS.map(|client| {
@@ -65,18 +66,22 @@ fn roll(cluster: &mut Cluster) {
         Application::start(client, &servers, Load::LIGHT)
     });
     let began = Instant::now();
-    // Without a wait between the steps, as a script would do it.
-    for id in 1..=3 {
-        cluster.run(&format!("node may-stop {id} --wait"));
-        let node = &mut cluster.nodes[id - 1];
-        assert!(node.stop().success(), "{}", node.log());
-        node.upgrade();
-        node.restart();
-        cluster.run("status --wait");
+    for program in programs {
+        let began = Instant::now();
+        // Without a wait between the steps, as a script would do it.
+        for id in 1..=3 {
+            cluster.run(&format!("node may-stop {id} --wait"));
+            let node = &mut cluster.nodes[id - 1];
+            assert!(node.stop().success(), "{}", node.log());
+            node.install(program);
+            node.restart();
+            cluster.run("status --wait");
+            assert!(cluster.nodes[id - 1].runs(program));
+        }
+        println!("three nodes restarted with {} in {:.1?}", program.display(), began.elapsed());
+        cluster.wait_for_leaders();
+        applications.iter().for_each(Application::goes_on);
     }
-    println!("three nodes restarted in {:.1?}", began.elapsed());
-    cluster.wait_for_leaders();
-    applications.iter().for_each(Application::goes_on);
     let period = began..Instant::now();
     for application in &mut applications {
         application.finish(&servers);

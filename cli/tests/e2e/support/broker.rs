@@ -118,9 +118,9 @@ impl Broker {
         broker
     }
 
-    /// Makes later starts use the binary under test.
-    pub(crate) fn upgrade(&mut self) {
-        self.program = None;
+    /// Makes later starts use this binary.
+    pub(crate) fn install(&mut self, program: &Path) {
+        self.program = (program != binary()).then(|| program.to_owned());
     }
 
     /// Whether the broker's process runs this program.
