@@ -3,7 +3,7 @@
 name: odradek
 
 x-node: &node
-  image: ${ODRADEK_IMAGE:-odradek:0.2.0}
+  image: ${ODRADEK_IMAGE:-odradek:0.3.0}
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
