@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use crate::support::broker::{Broker, binary};
@@ -33,11 +34,16 @@ fn run(broker: &Broker, protocol: &str, measure: &str) -> u64 {
 
 #[test]
 fn members_come_and_go_and_each_partition_has_one_owner() {
-    let broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
-    for protocol in ["consumer", "classic"] {
-        for measure in ["heartbeat", "commit", "join"] {
-            let requests = run(&broker, protocol, measure);
-            assert!(requests > 2, "{protocol}, {measure}: {requests}");
+    // The runs mostly wait, so the protocols run side by side.
+    thread::scope(|scope| {
+        for protocol in ["consumer", "classic"] {
+            scope.spawn(move || {
+                let broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
+                for measure in ["heartbeat", "commit", "join"] {
+                    let requests = run(&broker, protocol, measure);
+                    assert!(requests > 2, "{protocol}, {measure}: {requests}");
+                }
+            });
         }
-    }
+    });
 }

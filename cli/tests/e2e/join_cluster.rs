@@ -77,7 +77,9 @@ fn make_streams_group(kafka: &Kafka) {
 fn our_broker_serves_under_kafkas_controller() {
     let Some(java) = Java::get() else { return };
     let home = broker::home();
-    let kafka = Kafka::boot(java, home.path(), &data_of(&home), &[]);
+    // After `kill -9`, Kafka admits the broker again only when its session has ended.
+    let short = ["broker.session.timeout.ms=4000"];
+    let kafka = Kafka::boot(java, home.path(), &data_of(&home), &short);
     assert_serves(java, kafka.controller(), kafka.address());
 }
 

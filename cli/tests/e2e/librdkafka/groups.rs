@@ -276,7 +276,10 @@ fn join_consumer_group(address: &str, group: &str, topic: &str) -> Member {
 
 #[test]
 fn members_of_a_consumer_group_share_and_take_over() {
-    let mut broker = Broker::own(HASTY);
+    // The member that closes during the restart cannot leave, so its session has to end.
+    let session =
+        ["group.consumer.min.session.timeout.ms=8000", "group.consumer.session.timeout.ms=8000"];
+    let mut broker = Broker::own(&[HASTY, &session].concat());
     let (topic, group) = (unique("consumer-group"), unique("group"));
     create_topic(broker.address(), &topic, 4, &[]);
     let join = || join_consumer_group(broker.address(), &group, &topic);
