@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use config::listener::ListenerSecurity;
 use futures_util::future::LocalBoxFuture;
-use net_core::calls::acls::{AclState, GetAclState};
+use net_core::calls::acls::{AclState, GetAclState, OwnLog};
 use net_core::calls::connections::{Origin, Principal};
 use net_core::conn::read::Frame;
 use net_core::conn::reply::Reply;
@@ -74,18 +74,24 @@ pub(super) async fn acl_state(cx: &Cx) -> AclState {
 }
 
 fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), ErrorCode> {
-    let (AclState::InLog { image, is_log_lost }, Rule::Cluster(first, second)) = (state, rule)
-    else {
+    let (AclState::InLog { image, log }, Rule::Cluster(first, second)) = (state, rule) else {
         return Err(NOT_LOADED);
     };
     let is_between_nodes = first == Operation::ClusterAction;
     if (is_between_nodes || second == Some(Operation::ClusterAction))
-        && cx.is_node_by(image.acls(), *is_log_lost)
+        && cx.is_node_by(image.acls(), *log)
     {
         return Ok(());
     }
     if is_between_nodes {
         cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
+        if *log == OwnLog::Empty && cx.core.log_limits.denials.pass(cx.core.rt.now()).is_some() {
+            logging::warn!(
+                "this controller has started with an empty metadata log. Until it has fetched the \
+                 ACLs, allow.everyone.if.no.acl.found admits only its own user as a node. If a new \
+                 cluster does not start, add the users of all controllers to super.users"
+            );
+        }
     }
     // Return "not loaded" instead of a denial: the ACL may not have reached this node's log yet,
     // and an Apache Kafka node exits when it is denied.
@@ -138,7 +144,7 @@ impl Serve<ApiCore, ControlApis> for GetAclState {
             let newer =
                 committed.filter(|image| image.provenance().end >= replayed.provenance().end);
             let image = Box::new(newer.unwrap_or(replayed));
-            AclState::InLog { image, is_log_lost: core.authorizer.is_log_lost() }
+            AclState::InLog { image, log: core.authorizer.own_log() }
         })
     }
 }

@@ -5,6 +5,7 @@
 //! rest of the request is served.
 
 use config::logins::MechanismKind;
+use net_core::calls::acls::OwnLog;
 use net_core::core::authorizer::{Authorizer, Requester};
 pub use net_core::core::authorizer::{CLUSTER, Operation, ResourceKind};
 use net_core::error_codes::Failure;
@@ -105,13 +106,18 @@ impl Cx {
         self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// Whether the principal has CLUSTER_ACTION according to `acls`, instead of the loaded ACLs. If the
-    /// metadata log was lost, ACLs may be missing, so `allow.everyone.if.no.acl.found` does not apply.
-    pub fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
+    /// Whether the principal has CLUSTER_ACTION according to `acls`, instead of the loaded ACLs.
+    ///
+    /// If the metadata log may lack ACLs, `allow.everyone.if.no.acl.found` does not apply. The voters of a
+    /// new cluster must reach each other, so with an empty log it still applies to the node's own user.
+    pub fn is_node_by(&self, acls: &Acls, log: OwnLog) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
-        self.evaluate(|_, requester| match is_log_lost {
-            true => Authorizer::allows_explicitly(acls, requester, operation, kind, CLUSTER),
-            false => self.core.authorizer.allows(acls, requester, operation, kind, CLUSTER),
+        self.evaluate(|_, requester| {
+            let is_own = || self.core.node.own_principal().as_ref() == Some(requester.principal);
+            match log == OwnLog::Kept || log == OwnLog::Empty && is_own() {
+                true => self.core.authorizer.allows(acls, requester, operation, kind, CLUSTER),
+                false => Authorizer::allows_explicitly(acls, requester, operation, kind, CLUSTER),
+            }
         })
     }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use config::Settings;
 use replication::image::{AccessRequest, Acls, Image, Verdict};
 
+use crate::calls::acls::OwnLog;
 use crate::calls::connections::Principal;
 
 /// An operation on a resource; Kafka's `AclOperation`.
@@ -65,8 +66,8 @@ pub struct Authorizer {
     /// On core 0 until the ACLs are loaded: the metadata in the node's log at startup, committed or
     /// not.
     replayed: RefCell<Option<Image>>,
-    /// On core 0: whether the metadata log replaces a lost one, so that it may lack any ACL.
-    is_log_lost: Cell<bool>,
+    /// On core 0: whether the metadata log may lack any ACL.
+    own_log: Cell<OwnLog>,
 }
 
 /// Caches the last permission granted to a connection. A producer or consumer needs the same one
@@ -120,9 +121,15 @@ impl Authorizer {
 
     /// Stores the image that the node replayed from its own metadata log, whose ACLs apply until the current
     /// ones are loaded.
-    pub fn set_replayed(&self, image: &Image, is_log_lost: bool) {
+    pub fn set_replayed(&self, image: &Image, log: OwnLog) {
         self.replayed.replace(Some(image.clone()));
-        self.is_log_lost.set(is_log_lost);
+        self.own_log.set(log);
+    }
+
+    /// Records that the node's metadata log has caught up with a leader. The quorum may need this node
+    /// from now on, even before its ACLs are loaded.
+    pub fn set_caught_up(&self) {
+        self.own_log.set(OwnLog::Kept);
     }
 
     /// Records that the published metadata now has the cluster's current ACLs.
@@ -142,8 +149,8 @@ impl Authorizer {
     }
 
     /// See [`Self::set_replayed`].
-    pub fn is_log_lost(&self) -> bool {
-        self.is_log_lost.get()
+    pub fn own_log(&self) -> OwnLog {
+        self.own_log.get()
     }
 
     /// Whether an ACL allows the operation, ignoring `allow.everyone.if.no.acl.found`.

@@ -37,6 +37,12 @@ impl Expiry {
         watched.as_ref().map(|it| it.certificate.until)
     }
 
+    /// The certificate's subject; `None` without a certificate.
+    pub(super) fn subject(&self) -> Option<String> {
+        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        watched.as_ref().map(|it| it.certificate.subject.clone())
+    }
+
     /// Logs a new certificate once, and one that expires soon or has expired once a day.
     pub fn log(&self, listener: &str) {
         let Some(Notice { subject, days }) = self.notice(unix_seconds()) else { return };

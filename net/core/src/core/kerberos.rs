@@ -61,6 +61,11 @@ impl Kerberos {
         self.replays.failure()
     }
 
+    /// See [`Acceptor::user_of`].
+    pub(super) fn user_of(&self, principal: &str) -> Option<String> {
+        self.acceptor.user_of(principal)
+    }
+
     /// See [`Acceptor::accept`].
     pub async fn accept(
         self: &Arc<Self>,

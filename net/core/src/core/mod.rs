@@ -21,6 +21,7 @@ pub mod log_limit;
 pub mod metrics;
 pub mod mirror_logins;
 pub mod node;
+mod own_principal;
 pub(crate) mod own_tickets;
 pub(crate) mod own_token;
 pub mod partitions;

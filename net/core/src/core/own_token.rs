@@ -41,6 +41,11 @@ impl OwnToken {
         self.tokens.valid(Instant::now())
     }
 
+    /// The last token, unless it has expired.
+    pub(super) fn held(&self) -> Option<Secret> {
+        self.tokens.valid(Instant::now()).ok()
+    }
+
     /// See [`Tokens::note_outcome`].
     pub(crate) fn note_outcome(&self, is_rejected: bool) {
         self.tokens.note_outcome(is_rejected);

@@ -57,7 +57,7 @@ use replication::controller::leave::is_removed;
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
-    Effect, ElectionState, Event, Loss, Quorum, QuorumDescription, QuorumOptions, Response, State,
+    Effect, ElectionState, Event, Quorum, QuorumDescription, QuorumOptions, Response, State,
 };
 use replication::record::{self, BatchCoordinates, ControlRecord};
 use wire::plant::PlantedBug;
@@ -148,9 +148,8 @@ impl MetadataReplica {
             &core.node.controller_listeners,
         );
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
-        let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
         let follower_state = FollowerState::open(core, dirs, &log, &replayed).await?;
-        core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
+        core.authorizer.set_replayed(replayed.loader.image(), replayed.own_log());
         let voters = static_voters(&core.node.config, replayed.end());
         if replayed.quorum.election.is_none() && !voters.is_empty() {
             // Until the log names voters, take them from the configuration.

@@ -14,9 +14,10 @@ use engine::ids::{LeaderEpoch, Offset, TopicId};
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
 use lean::{SortedMap, SortedSet};
+use net_core::calls::acls::OwnLog;
 use replication::image::{Image, Loader};
 use replication::quorum::snapshot::SnapshotId;
-use replication::quorum::{RecoveredState, format};
+use replication::quorum::{Loss, RecoveredState, format};
 use replication::record::{self, Content, MetadataRecord, OpenError};
 
 use super::files::{MetaFiles, failed};
@@ -82,6 +83,15 @@ impl ReplayedMetadata {
     /// Whether no node has run on this log since it was formatted.
     pub fn is_only_formatted(&self) -> bool {
         self.quorum.election.is_none() && self.end() == Offset::ZERO
+    }
+
+    /// Whether the log may lack ACLs of any age.
+    pub(super) fn own_log(&self) -> OwnLog {
+        match self.quorum.loss {
+            Some(Loss::Log) => OwnLog::Lost,
+            _ if self.quorum.was_blank || self.end() == Offset::ZERO => OwnLog::Empty,
+            _ => OwnLog::Kept,
+        }
     }
 
     /// Replays the files without changing them. The log ends at the first batch that is invalid or

@@ -77,6 +77,7 @@ impl Roles {
                 Either::Right((why, _)) => return Err(why),
             }
         }
+        core.authorizer.set_caught_up();
         if !roles.controller {
             reject_duplicate(core, dirs, &replica).await?;
         }

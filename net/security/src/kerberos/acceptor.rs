@@ -81,6 +81,16 @@ impl Acceptor {
         })
     }
 
+    /// The name that the static rules give to a configured principal, which may lack its realm.
+    #[must_use]
+    pub fn user_of(&self, principal: &str) -> Option<String> {
+        let realm = &self.default_realm;
+        match principal.contains('@') {
+            true => self.rules.apply(principal, realm).ok(),
+            false => self.rules.apply(&format!("{principal}@{realm}"), realm).ok(),
+        }
+    }
+
     /// Checks a client's first message against the keytab as it is now, and also returns the response. Blocks.
     /// `stored_rules` are those in the metadata, which replace the static ones.
     ///

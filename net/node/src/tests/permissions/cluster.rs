@@ -126,8 +126,13 @@ impl Cluster {
 
     /// Removes the metadata log of a node that does not run.
     pub(crate) fn lose_metadata_log(&self, node: usize) {
+        self.remove_dir(node, "/data/__cluster_metadata-0");
+    }
+
+    /// Removes a directory of a node that does not run.
+    pub(crate) fn remove_dir(&self, node: usize, path: &'static str) {
         let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
-        let task = async move { rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await };
+        let task = async move { rt.remove_dir_all(Path::new(path)).await };
         self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("removed");
     }
 

@@ -252,6 +252,24 @@ fn a_voter_that_lost_its_log_is_not_open_to_everyone_and_regains_its_vote() {
 }
 
 #[test]
+fn a_voter_with_a_wiped_disk_takes_only_its_own_user_for_a_node() {
+    let mut cluster = Cluster::new(&[BOTH; 3], &["stranger"]);
+    cluster.settings = [ONLY_ADMIN, "allow.everyone.if.no.acl.found=true"].map(Into::into).into();
+    cluster.start_all();
+    cluster.create_acls(0, vec![allow("node", NODE.0, NODE.1)]);
+    cluster.kill_all();
+    cluster.remove_dir(0, "/data");
+    cluster.start(0);
+    cluster.pass(Duration::from_secs(2));
+    let addr = cluster.controller(0);
+    let wrong = cluster.run(async move |rt| walk_before_loading(&rt, addr, "stranger").await);
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    (1..3).for_each(|node| cluster.start(node));
+    cluster.pass(Duration::from_secs(20));
+    assert!(cluster.has_vote(0));
+}
+
+#[test]
 fn until_the_acls_are_loaded_only_super_users_and_nodes_are_served() {
     let stranger = User::AllBut(vec![NODE]);
     for roles in [[BOTH; 3], [CONTROLLER, CONTROLLER, BOTH]] {
