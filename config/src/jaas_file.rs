@@ -184,6 +184,12 @@ mod tests {
             let rejecting = warns_that("rejects users").then_some("CONTROLLER");
             assert_eq!(config.listener_rejecting_users(), rejecting);
             assert_eq!(config.listener_admitting_users(), warns.then_some("CONTROLLER"));
+            let has_no_right = |user: &str| !sets.iter().any(|it| it.contains(&format!(":{user}")));
+            for user in ["eve", "n1", "n2"] {
+                let may = warns && admitted.contains(user) && user != "n1" && has_no_right(user);
+                assert_eq!(config.may_be_client("CONTROLLER", user), may, "{user} {more} {sets:?}");
+                assert!(!config.may_be_client("A", user));
+            }
             // Older nodes send and expect these passwords.
             assert!(users.values().all(|it| it.reveal() == "x"));
             let login = config.to_controllers().login.as_ref().expect("it logs in");

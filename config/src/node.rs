@@ -421,6 +421,13 @@ impl Config {
         self.inner.start.notes.listener_admitting_users.as_deref()
     }
 
+    /// Whether a listener admits this PLAIN user only because some other node may log in as it.
+    #[must_use]
+    pub fn may_be_client(&self, listener: &str, user: &str) -> bool {
+        self.listener_admitting_users() == Some(listener)
+            && self.inner.start.notes.possible_clients.contains(user)
+    }
+
     /// The SCRAM users with which a new cluster begins, from the variables of Bitnami's image.
     #[must_use]
     pub fn initial_users(&self) -> &[ClientLogin] {

@@ -13,6 +13,8 @@ pub(crate) struct Notes {
     pub(crate) listener_rejecting_users: Option<String>,
     /// See [`crate::Config::listener_admitting_users`].
     pub(crate) listener_admitting_users: Option<String>,
+    /// See [`crate::Config::may_be_client`].
+    pub(crate) possible_clients: SortedSet<String>,
     /// Possible causes, to be shown if the SASL settings turn out to be incomplete.
     pub(crate) login_hints: SortedSet<String>,
 }

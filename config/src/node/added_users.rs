@@ -2,6 +2,7 @@
 //!
 //! Each node logs in there with the `username` of its own file, and this node's file does not say which users
 //! are nodes. Rejecting one would split the cluster. So users are removed only if another setting lists the nodes.
+//! The others are checked for each request, against the users that the nodes name in their registrations.
 
 use super::start::AtStart;
 use crate::client::ClientSecurity;
@@ -49,6 +50,9 @@ impl AtStart {
         let mut extra = logins.users.iter().filter(|&(user, password)| {
             Some(user.as_str()) != own && of_brokers.get(user) != Some(password)
         });
+        let users = extra.clone().map(|(user, _)| user);
+        self.notes.possible_clients =
+            users.filter(|user| *user != username && !is_super(user)).cloned().collect();
         if let Some((user, _)) = extra.next() {
             self.notes.listener_admitting_users = Some(name.clone());
             self.notes.warnings.insert(format!(

@@ -41,6 +41,7 @@ pub mod isr;
 pub mod leave;
 mod lost_epochs;
 pub mod mirror;
+pub mod node_users;
 pub mod notes;
 pub mod place;
 pub mod preferred;

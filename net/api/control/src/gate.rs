@@ -9,6 +9,7 @@
 use std::rc::Rc;
 
 use config::listener::ListenerSecurity;
+use config::logins::MechanismKind;
 use futures_util::future::LocalBoxFuture;
 use net_core::calls::acls::{AclState, GetAclState, OwnLog};
 use net_core::calls::connections::{Origin, Principal};
@@ -16,6 +17,7 @@ use net_core::conn::read::Frame;
 use net_core::conn::reply::Reply;
 use net_core::core::Serve;
 use net_metadata::controller::link::CONTROLLER;
+use replication::controller::node_users::may_be_node;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
@@ -45,6 +47,9 @@ async fn check(cx: &Cx) -> Result<(), ErrorCode> {
     if rule == Rule::Open {
         return Ok(());
     }
+    if let Some(user) = possible_client(cx) {
+        check_is_registered(cx, &user).await?;
+    }
     match acl_state(cx).await {
         AclState::Loaded => {}
         state => return check_while_loading(cx, rule, &state),
@@ -58,12 +63,18 @@ async fn check(cx: &Cx) -> Result<(), ErrorCode> {
 
 /// Whether the ACLs needed to authorize this request are loaded yet. Super users need none.
 pub(super) async fn acl_state(cx: &Cx) -> AclState {
-    let authorizer = &cx.core.authorizer;
     // Only controller listeners open before the ACLs are loaded.
     if !cx.conn.for_controllers
-        || authorizer.is_loaded()
-        || authorizer.allows_everything(&cx.conn.identity.borrow().principal)
+        || cx.core.authorizer.allows_everything(&cx.conn.identity.borrow().principal)
     {
+        return AclState::Loaded;
+    }
+    metadata_state(cx).await
+}
+
+async fn metadata_state(cx: &Cx) -> AclState {
+    let authorizer = &cx.core.authorizer;
+    if authorizer.is_loaded() {
         return AclState::Loaded;
     }
     let state = cx.call(CONTROLLER, GetAclState).await.unwrap_or(AclState::Unread);
@@ -71,6 +82,40 @@ pub(super) async fn acl_state(cx: &Cx) -> AclState {
         authorizer.set_loaded();
     }
     state
+}
+
+/// The connection's user, if an added controller listener has admitted it only because it may be a node's.
+fn possible_client(cx: &Cx) -> Option<String> {
+    let identity = cx.conn.identity.borrow();
+    let (user, session) = (&identity.principal.name, identity.login.as_ref()?.session?);
+    let is_plain = session.mechanism == MechanismKind::Plain;
+    (is_plain && cx.core.node.config.may_be_client(&cx.listener().name, user)).then(|| user.clone())
+}
+
+/// Denies a user as whom no node logs in, whatever the ACLs allow. Each request is checked, because the
+/// connection may be older than the last node's upgrade.
+async fn check_is_registered(cx: &Cx, user: &str) -> Result<(), ErrorCode> {
+    let code = match metadata_state(cx).await {
+        AclState::Loaded if may_be_node(&cx.image(), user) => return Ok(()),
+        AclState::InLog { image, log: OwnLog::Kept } if may_be_node(&image, user) => return Ok(()),
+        AclState::Loaded => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        AclState::InLog { .. } => NOT_LOADED,
+        AclState::Unread => return Err(NOT_LOADED),
+    };
+    cx.audit_denial(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER);
+    if let Some(suppressed) = cx.core.log_limits.denials.pass(cx.core.rt.now()) {
+        let (peer, listener) = (cx.conn.identity.borrow().peer, &cx.listener().name);
+        logging::warn!(
+            %peer,
+            suppressed,
+            "denied {} to {user:?} on the listener {listener}, because no node is known to log in \
+             as that user. If one does, give every node a JAAS section {}.KafkaServer with the \
+             nodes' users",
+            cx.row.key.name(),
+            listener.to_ascii_lowercase()
+        );
+    }
+    Err(code)
 }
 
 fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), ErrorCode> {

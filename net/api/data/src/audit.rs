@@ -42,7 +42,7 @@ impl Cx {
     /// Counts a denial, unless the request gets a line of its own.
     #[cold]
     #[inline(never)]
-    pub(super) fn audit_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
+    pub fn audit_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
         if !self.audit().is_on() || self.row.changes == Changes::Always {
             return;
         }

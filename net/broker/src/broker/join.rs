@@ -20,8 +20,8 @@ use net_metadata::boot_error::BootError;
 use net_metadata::dirs::{Dirs, random_id};
 use net_metadata::quorum::UnprovenReason;
 use net_metadata::quorum::replay::RemovedTopics;
-use replication::controller::agreement;
 use replication::controller::brokers::RegisterBroker;
+use replication::controller::{agreement, node_users};
 use replication::fact::Fact;
 use replication::features::{
     GUARDED_TIERS, SERVES_ALL_GROUPS, SERVES_MIRRORS, SERVES_REGISTRY, SERVES_TIERS,
@@ -191,6 +191,7 @@ impl Broker {
         let own = own.into_iter().chain(node.config.has_registry().then_some((SERVES_REGISTRY, 1)));
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
         let own = own.chain([agreement::listed_defaults(&node.config)]);
+        let own = own.chain(node_users::listed_user(&node.config));
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use net_core::core::node::{endpoints, supported_features};
 use replication::controller::activate::RegisterController;
+use replication::controller::node_users;
 use replication::features::SERVES_MIRRORS;
 use replication::image::LevelRange;
 use replication::quorum::format::bootstrap_levels;
@@ -66,6 +67,7 @@ impl ActivationContext {
     pub(super) fn registration(&self) -> RegisterController {
         let node = &self.replica.core.node;
         let mirrors = (SERVES_MIRRORS.to_owned(), LevelRange { min: 0, max: 1 });
+        let own = [mirrors].into_iter().chain(node_users::listed_user(&node.config));
         RegisterController {
             id: node.id,
             incarnation: self.incarnation,
@@ -73,7 +75,7 @@ impl ActivationContext {
                 [] => &node.listeners,
                 own => own,
             }),
-            features: supported_features().into_iter().chain([mirrors]).collect(),
+            features: supported_features().into_iter().chain(own).collect(),
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) struct Cluster {
     users: Vec<String>,
     /// The settings for the next start of each node.
     pub(crate) settings: Vec<String>,
+    /// If it is not empty, each node's whole configuration.
+    pub(crate) configs: Vec<Config>,
 }
 
 struct Node {
@@ -59,7 +61,7 @@ impl Cluster {
         };
         let nodes = roles.iter().map(node).collect();
         let users = users.iter().map(AsRef::as_ref).chain(["admin", "node"]).map(str::to_owned);
-        Self { world, nodes, users: users.collect(), settings: Vec::new() }
+        Self { world, nodes, users: users.collect(), settings: Vec::new(), configs: Vec::new() }
     }
 
     pub(crate) fn broker(&self, node: usize) -> SocketAddr {
@@ -82,7 +84,8 @@ impl Cluster {
         let is_ready = Arc::<AtomicBool>::default();
         self.nodes[node].is_ready = Arc::clone(&is_ready);
         let ready = move |_| is_ready.store(true, Ordering::Relaxed);
-        let (starts, handle) = boot::core_starts(self.config(node), CORES, ready);
+        let config = self.configs.get(node).cloned().unwrap_or_else(|| self.config(node));
+        let (starts, handle) = boot::core_starts(config, CORES, ready);
         self.nodes[node].handle = Some(handle);
         for (core, start) in (0..).map(CoreId).zip(starts) {
             self.world.start_core(self.nodes[node].machine, core, move |rt| async move {

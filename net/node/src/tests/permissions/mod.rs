@@ -1,5 +1,6 @@
 //! Tests of authorization in clusters with SASL and an authorizer.
 
+mod added_listener;
 mod audit;
 pub(super) mod cluster;
 mod groups;

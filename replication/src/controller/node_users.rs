@@ -1,0 +1,58 @@
+//! Which PLAIN users are nodes. A JAAS file does not say so, and therefore each node names its own user in its
+//! registration. Nodes of Kafka and of earlier releases name none.
+
+use config::Config;
+use config::logins::MechanismKind;
+
+use super::leave;
+use crate::features::PLAIN_USER_PREFIX;
+use crate::image::{Image, LevelRange};
+
+/// The entry for the features of this node's registrations, if it logs in at controllers with SASL.
+#[must_use]
+pub fn listed_user(config: &Config) -> Option<(String, LevelRange)> {
+    let login = config.to_controllers().login.as_ref()?;
+    let user = if login.mechanism == MechanismKind::Plain { &*login.user } else { "" };
+    Some((format!("{PLAIN_USER_PREFIX}{user}"), LevelRange { min: 0, max: 0 }))
+}
+
+/// Whether a registered node logs in as `user`, or does not say as whom. An image without nodes proves nothing.
+#[must_use]
+pub fn may_be_node(image: &Image, user: &str) -> bool {
+    // Below `metadata.version` 33 the registration of a removed controller cannot be deleted.
+    let controllers = image.controllers().iter().filter(|it| !leave::is_gone(image, it.id));
+    let brokers = image.brokers().iter().map(|it| &it.features);
+    let mut nodes = brokers.chain(controllers.map(|it| &it.features)).peekable();
+    nodes.peek().is_none()
+        || nodes.any(|features| {
+            let listed = features.keys().find_map(|name| name.strip_prefix(PLAIN_USER_PREFIX));
+            listed.is_none_or(|listed| listed == user)
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::record::metadata::{BrokerFeature, RegisterBrokerRecord};
+
+    use super::*;
+
+    #[test]
+    fn every_user_may_be_a_node_until_all_nodes_name_theirs() {
+        let mut image = Image::default();
+        let mut register = |broker_id, user: Option<&str>| {
+            let feature = |user| BrokerFeature {
+                name: format!("{PLAIN_USER_PREFIX}{user}"),
+                ..BrokerFeature::default()
+            };
+            let features = user.into_iter().map(feature).collect();
+            let record = RegisterBrokerRecord { broker_id, features, ..Default::default() };
+            image.replay(&record.into()).expect("a registration");
+            ["n1", "n2", "eve"].map(|user| may_be_node(&image, user))
+        };
+        assert_eq!(register(2, None), [true; 3]);
+        assert_eq!(register(1, Some("n1")), [true; 3], "broker 2 is not upgraded yet");
+        assert_eq!(register(2, Some("n2")), [true, true, false]);
+        assert_eq!(register(2, Some("")), [true, false, false], "it has turned to Kerberos");
+        assert_eq!(register(2, None), [true; 3], "it has gone back to an earlier release");
+    }
+}
