@@ -22,6 +22,8 @@ pub struct OAuth {
     pub keys: JwksLocation,
     /// How often the signing keys are fetched.
     pub refresh: Duration,
+    /// How long the signing keys stay in use after the first of a series of failed fetches.
+    pub max_stale: Duration,
     /// A token must name one of these audiences. If the list is empty, it must name no audience.
     pub audiences: Vec<String>,
     /// Whether a token may name any audience instead, if `audiences` is empty.
@@ -88,10 +90,12 @@ pub(crate) fn read(
         Some(Ok(Value::List(names))) => names,
         _ => settings.sasl_oauthbearer_expected_audience.clone(),
     };
-    let refresh = number(REFRESH, settings.sasl_oauthbearer_jwks_endpoint_refresh_ms);
+    let time =
+        |key, all| Duration::from_millis(u64::try_from(number(key, all)).unwrap_or_default());
     Ok(OAuth {
         keys,
-        refresh: Duration::from_millis(u64::try_from(refresh).unwrap_or_default()),
+        refresh: time(REFRESH, settings.sasl_oauthbearer_jwks_endpoint_refresh_ms),
+        max_stale: time(MAX_STALE, settings.oauth_jwks_max_stale_ms),
         audiences,
         allows_any_audience: match own(ANY_AUDIENCE) {
             Some(text) => text.eq_ignore_ascii_case("true"),
@@ -117,6 +121,7 @@ fn trusted(of_listeners: &PerListenerSettings, listener: &str) -> Option<StoreLo
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
+const MAX_STALE: &str = "odradek.oauth.jwks.max.stale.ms";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
@@ -129,6 +134,7 @@ const GROUPS: &str = "odradek.oauth.groups.claim";
 pub(crate) const KEYS: &[&str] = &[
     URL,
     REFRESH,
+    MAX_STALE,
     AUDIENCE,
     ISSUER,
     ANY_AUDIENCE,

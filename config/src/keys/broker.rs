@@ -136,6 +136,9 @@ keys! {
             min(1), fixed,
             "How often the JWKS is fetched. A token signed with an unknown key triggers an \
              immediate fetch, at most once a minute. A changed file is reloaded within seconds.";
+        "odradek.oauth.jwks.max.stale.ms" oauth_jwks_max_stale_ms: Millis = 604_800_000, min(0), fixed,
+            "How long the last signing keys stay in use while the JWKS cannot be fetched or read. \
+             After that all tokens are rejected, because the provider may have revoked a key.";
         "sasl.oauthbearer.expected.audience" sasl_oauthbearer_expected_audience: List = "", fixed, example("odradek"),
             "Accepted audiences: a token must name one of them. If not set, tokens that name any \
              audience are rejected.";

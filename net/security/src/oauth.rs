@@ -77,7 +77,7 @@ pub enum OAuthError {
         "the token is signed by a key that sasl.oauthbearer.jwks.endpoint.url does not have: {0}"
     )]
     UnknownKey(String),
-    /// The keys have never been loaded, for this reason.
+    /// The keys have never been loaded, or were dropped for their age.
     #[error("the token cannot be checked, because no signing keys are loaded: {0}")]
     NoKeys(String),
     /// The token's key is in the key set, but cannot be used.

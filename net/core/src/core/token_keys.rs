@@ -1,5 +1,6 @@
 //! The keys that verify OAUTHBEARER tokens on a listener. They are refetched periodically, and when
-//! a token names an unknown key.
+//! a token names an unknown key. They outlast an outage of the provider only for a limited time, because it
+//! may have revoked one of them.
 
 use std::fs;
 use std::path::Path;
@@ -38,8 +39,18 @@ struct Seen {
     fetched: Option<(Instant, bool)>,
     /// The modification time of the keys' file.
     changed: Option<SystemTime>,
-    /// Why the last attempt failed, if no attempt has succeeded.
-    missing: Option<String>,
+    /// Since when all attempts have failed, and why the last one did.
+    failing: Option<(Instant, String)>,
+}
+
+/// The state of a listener whose last attempt to load the keys has failed.
+#[derive(Debug, PartialEq, Eq)]
+pub struct KeysFailure {
+    pub why: String,
+    /// The time since the first failure.
+    pub lasted: Duration,
+    /// How much longer the previous keys are used; `None` if there are none.
+    pub left: Option<Duration>,
 }
 
 impl TokenKeys {
@@ -122,9 +133,19 @@ impl TokenKeys {
         proven
     }
 
-    /// Why no keys have ever been loaded, so that every token is rejected.
+    /// Why there are no keys, so that every token is rejected.
     pub fn why_missing(&self) -> Option<String> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).missing.clone()
+        let failing = self.seen.lock().unwrap_or_else(PoisonError::into_inner).failing.clone();
+        failing.filter(|_| self.current().count() == 0).map(|(_, why)| why)
+    }
+
+    /// `None` if the last attempt to load the keys has succeeded.
+    pub fn failure(&self, now: Instant) -> Option<KeysFailure> {
+        let (since, why) =
+            self.seen.lock().unwrap_or_else(PoisonError::into_inner).failing.clone()?;
+        let lasted = now.since(since);
+        let left = self.settings.max_stale.saturating_sub(lasted);
+        Some(KeysFailure { why, lasted, left: (self.current().count() > 0).then_some(left) })
     }
 
     /// Requests an early refresh, because a token named an unknown key.
@@ -160,7 +181,7 @@ impl TokenKeys {
     fn is_due(&self, now: Instant) -> bool {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let JwksLocation::File(path) = &self.settings.keys {
-            return seen.changed != changed(path);
+            return seen.failing.is_some() || seen.changed != changed(path);
         }
         match seen.fetched {
             Some((at, true)) => {
@@ -181,13 +202,15 @@ impl TokenKeys {
             }
             JwksLocation::Url { url, .. } => (fetch(url, &self.security), redact_url(url), None),
         };
-        let (listener, has_keys) = (&self.listener, self.current().count() > 0);
+        let listener = &self.listener;
         let keys = bytes.and_then(|bytes| KeySet::read(&bytes)).map_err(|why| {
             format!("{place}: {}", naming_trust_store(&why, &trust_store(listener)))
         });
-        let missing = keys.as_ref().err().filter(|_| !has_keys).cloned();
-        let seen = Seen { fetched: Some((now, keys.is_ok())), changed, missing };
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = seen;
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = seen.failing.as_ref().map_or(now, |(since, _)| *since);
+        let failing = keys.as_ref().err().map(|why| (since, why.clone()));
+        *seen = Seen { fetched: Some((now, keys.is_ok())), changed, failing };
+        drop(seen);
         match keys {
             Ok(keys) => {
                 let count = keys.count();
@@ -200,13 +223,31 @@ impl TokenKeys {
                 Ok(())
             }
             Err(why) => {
-                let effect = match has_keys {
-                    true => "keeping the previous ones",
-                    false => "so none are loaded and all tokens are rejected",
-                };
-                logging::warn!(listener, "failed to load the OAuth signing keys, {effect}: {why}");
+                self.note_failure(&why, now.since(since));
                 Err(why)
             }
+        }
+    }
+
+    /// Logs a failed attempt, and drops the keys if attempts have failed for too long.
+    fn note_failure(&self, why: &str, lasted: Duration) {
+        let (listener, left) = (&self.listener, self.settings.max_stale.saturating_sub(lasted));
+        let failed = "failed to load the OAuth signing keys";
+        if self.current().count() == 0 {
+            logging::warn!(
+                listener,
+                "{failed}, so none are loaded and all tokens are rejected: {why}"
+            );
+        } else if left.is_zero() {
+            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
+            logging::error!(
+                listener,
+                "{failed} for longer than odradek.oauth.jwks.max.stale.ms. The provider may have \
+                 revoked the previous ones, so all tokens are rejected until they can be loaded: {why}"
+            );
+        } else {
+            let seconds_left = left.as_secs();
+            logging::warn!(listener, seconds_left, "{failed}, keeping the previous ones: {why}");
         }
     }
 }
@@ -238,6 +279,7 @@ mod tests {
         OAuth {
             keys,
             refresh: Duration::from_secs(3600),
+            max_stale: Duration::from_secs(100),
             audiences: Vec::new(),
             allows_any_audience: false,
             issuer: None,
@@ -321,6 +363,31 @@ mod tests {
         let why = keys.expect("without keys").read(at(2)).expect_err("no response");
         assert!(why.starts_with(&format!("http://[hidden]@{address}/keys?[hidden]: ")), "{why}");
         assert!(!why.contains("hush"), "{why}");
+    }
+
+    #[test]
+    fn keys_outlast_an_outage_only_for_a_limited_time() {
+        let home = tempfile::tempdir().expect("a directory");
+        let file = home.path().join("keys.json");
+        fs::write(&file, jwks(1)).expect("written");
+        let keys = TokenKeys::load("L", &settings(JwksLocation::File(file.clone())), at(1));
+        let keys = keys.expect("loaded");
+        let after = |second| {
+            keys.refresh(at(second));
+            let left = keys.failure(at(second)).map(|it| it.left.map(|left| left.as_secs()));
+            (keys.current().count(), left)
+        };
+        assert_eq!(after(500), (1, None));
+        fs::remove_file(&file).expect("removed");
+        assert_eq!([after(1000), after(1099)], [(1, Some(Some(100))), (1, Some(Some(1)))]);
+        assert_eq!(after(1100), (0, Some(None)));
+        let message = BearerMessage::message("eyJhbGciOiJFZERTQSJ9.e30.AAAA");
+        let checked = keys.check(&BearerMessage::read(&message).expect("a message"), 1);
+        assert!(matches!(checked, Err(OAuthError::NoKeys(why)) if why.contains("keys.json: ")));
+        fs::write(&file, jwks(2)).expect("written");
+        assert_eq!(after(1110), (2, None));
+        fs::remove_file(&file).expect("removed");
+        assert_eq!(after(1120), (2, Some(Some(100))), "each outage has the whole time");
     }
 
     #[test]

@@ -16,6 +16,7 @@ pub mod partitions;
 mod placement;
 pub mod screen;
 mod service;
+mod signing_keys;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod tier;
@@ -126,6 +127,7 @@ impl Status {
         problems.extend(placement::problems(survey));
         problems.extend(tier::problems(survey));
         problems.extend(budgets::problems(survey));
+        problems.extend(signing_keys::problems(survey));
         let mirrors = crate::mirrors::of_survey(survey);
         problems.extend(mirrors::problems(survey, &mirrors));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));

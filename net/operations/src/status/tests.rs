@@ -5,6 +5,7 @@ mod audit_log;
 mod budgets;
 mod mirrors;
 mod service;
+mod signing_keys;
 
 use engine::error::LogError;
 use wire::msg::describe_facts::{

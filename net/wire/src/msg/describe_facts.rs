@@ -394,6 +394,17 @@ wire! {
         audit_stalled_ms: i64 [0.., tag 9],
         /// The node rejects changes, because too many lines of the audit log wait.
         is_audit_full: bool [0.., tag 10],
+        signing_key_failures: Vec<SigningKeyFailure> [0.., tag 12],
+    }
+
+    /// A listener whose last attempt to load its OAuth signing keys has failed.
+    struct SigningKeyFailure {
+        listener: String,
+        error: String,
+        /// The time since the first failure.
+        lasted_ms: i64,
+        /// How much longer the previous keys are used. It is −1 if the listener has none.
+        left_ms: i64 = -1,
     }
 
     /// A broker whose advertised address does not work from this node.

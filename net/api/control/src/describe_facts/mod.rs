@@ -34,8 +34,8 @@ use net_metadata::controller::link::CONTROLLER;
 use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
-    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, UnreachableBroker,
-    section,
+    HistoryConflict, IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, SigningKeyFailure,
+    UnreachableBroker, section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
@@ -418,7 +418,22 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         knows_groups: !roles.broker || reads_groups(&config),
         audit_stalled_ms: core.node.diagnostics.audit.stalled_ms(),
         is_audit_full: core.node.diagnostics.audit.is_full(),
+        signing_key_failures: signing_key_failures(core),
     }
+}
+
+fn signing_key_failures(core: &ApiCore) -> Vec<SigningKeyFailure> {
+    let listeners = core.node.listeners.iter().chain(&core.node.controller_listeners);
+    let failures = listeners.filter_map(|listener| {
+        let failure = listener.token_keys.as_ref()?.failure(core.rt.now())?;
+        Some(SigningKeyFailure {
+            listener: listener.name.clone(),
+            error: replicas::short(&failure.why),
+            lasted_ms: number(failure.lasted.as_millis()),
+            left_ms: failure.left.map_or(-1, |left| number(left.as_millis())),
+        })
+    });
+    failures.collect()
 }
 
 /// Whether some listener takes its users' groups from their tokens.
