@@ -6,6 +6,7 @@
 
 mod steps;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::logins::{Mechanism, MechanismKind};
@@ -14,7 +15,9 @@ use net_core::calls::login::{Exchange, Session};
 use net_core::conn::read::Frame;
 use net_core::conn::reply::{Reply, RequestError};
 use net_core::core::audit::{Actor, Line, Resource};
+use net_core::core::budgets::BudgetId;
 use net_core::core::deadlines::millis;
+use net_core::core::token_groups::{self, SharedGroups};
 use security::oauth::Groups;
 use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -145,6 +148,8 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
             return Err(Failed::new(user.clone(), *mechanism, &why));
         }
     }
+    let shared = share_groups(cx, known, &principal)?;
+    let groups = shared.as_ref().map_or(groups, |it| &it.groups).clone();
     let longest = u64::try_from(mechanism.session_max_ms).ok().filter(|longest| *longest > 0);
     let lifetime = longest.map(Duration::from_millis).into_iter().chain(*rest).min();
     let now = cx.core.rt.now();
@@ -153,14 +158,33 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     let (mechanism, by_token) = (mechanism.kind, *by_token);
     login.session = Some(Session { mechanism, since: now, ends, by_token });
     login.is_bare = false;
+    login.shared_groups = shared;
     identity.principal = principal;
-    identity.groups = groups.clone();
+    identity.groups = groups;
     cx.conn.last_grant.take();
     cx.conn.frame_bytes_max.set(cx.core.conns.memory.frame_bytes_max);
     cx.core.metrics.logins.inc();
     let (peer, listener) = (identity.peer, &cx.core.node.listening(identity.listener).name);
     logging::debug!(%peer, listener, user, mechanism = mechanism.name(), "client logged in");
     Ok(lifetime.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)))
+}
+
+/// Counts a long list of groups in its budget. Nodes are super users, so clients cannot crowd them out.
+fn share_groups(
+    cx: &Cx,
+    known: &Authenticated,
+    principal: &Principal,
+) -> Result<Option<Arc<SharedGroups>>, Failed> {
+    if !token_groups::is_long(known.groups.names()) {
+        return Ok(None);
+    }
+    let is_super = cx.core.authorizer.is_on() && cx.core.authorizer.allows_everything(principal);
+    let shared = cx.core.node.resources.token_groups.share(&known.groups, is_super);
+    shared.map(Some).ok_or_else(|| {
+        let remedy = BudgetId::TokenGroups.remedy();
+        let why = format!("the budget token_groups has no room for the token's groups; {remedy}");
+        Failed { is_retriable: true, ..Failed::new(known.user.clone(), known.mechanism, &why) }
+    })
 }
 
 /// Responds to a failed login after the configured delay, and closes the connection.

@@ -9,6 +9,8 @@ use security::kerberos::AcceptedClient;
 use security::scram::Challenge;
 use wire::api_key::ApiKey;
 
+use crate::core::token_groups::SharedGroups;
+
 /// The login of one connection.
 #[derive(Clone, Debug, Default)]
 pub struct Login {
@@ -18,6 +20,8 @@ pub struct Login {
     pub session: Option<Session>,
     /// The client sends raw SASL messages without a request header, as after SaslHandshake v0.
     pub is_bare: bool,
+    /// Keeps the session's groups in their budget, if they are many.
+    pub shared_groups: Option<Arc<SharedGroups>>,
 }
 
 /// The step that a SASL exchange has reached.

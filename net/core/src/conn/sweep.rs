@@ -49,7 +49,10 @@ fn report(core: &ConnCore) {
         }
         (budget.id(), usage)
     };
-    let usages = memory.budgets().map(usage).collect();
+    let mut usages: Vec<_> = memory.budgets().map(usage).collect();
+    if core.id().index() == 0 {
+        usages.push((BudgetId::TokenGroups, core.node.resources.token_groups.tick(TICK)));
+    }
     core.node.resources.budgets.report(core.id(), usages);
 }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use config::Settings;
 use replication::image::{AccessRequest, Acls, Image, Verdict};
 
+use super::token_groups::is_long;
 use crate::calls::acls::OwnLog;
 use crate::calls::connections::Principal;
 
@@ -86,7 +87,8 @@ pub struct LastGrant {
 pub struct NamedGroups {
     /// The [`Authorizer::generation`] of `names`.
     generation: Option<u64>,
-    names: Vec<String>,
+    /// `None` if they are too many for each connection to keep a copy.
+    names: Option<Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -196,18 +198,19 @@ impl Authorizer {
     }
 
     /// Those of a connection's `groups` that the current `acls` name. They are worked out once for each
-    /// change of the ACLs.
+    /// change of the ACLs. If they are many, this returns all of `groups`.
     pub fn named_groups<'a>(
         &self,
         cached: &'a mut NamedGroups,
         acls: &Acls,
-        groups: &[String],
+        groups: &'a [String],
     ) -> &'a [String] {
         let generation = Some(self.generation.get());
         if !groups.is_empty() && cached.generation != generation {
-            *cached = NamedGroups { generation, names: acls.named_groups(groups) };
+            let names = Some(acls.named_groups(groups)).filter(|names| !is_long(names));
+            *cached = NamedGroups { generation, names };
         }
-        &cached.names
+        cached.names.as_deref().unwrap_or(groups)
     }
 
     /// Whether an authorizer is configured.

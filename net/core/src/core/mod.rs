@@ -31,6 +31,7 @@ pub mod replica_throttle;
 mod role;
 mod serve;
 pub mod telemetry;
+pub mod token_groups;
 pub mod token_keys;
 pub mod unproven;
 pub mod walks;

@@ -18,7 +18,7 @@ use wire::api_key::ApiKey;
 use crate::calls::broker::PublishedMetadata;
 use crate::calls::share_partitions::SessionCount;
 use crate::core::audit::AuditLog;
-use crate::core::budgets::Budgets;
+use crate::core::budgets::{BudgetId, Budgets};
 use crate::core::busyness::CpuUsage;
 use crate::core::certificates::{Certificates, OutgoingSecurity};
 use crate::core::clock::Clock;
@@ -33,6 +33,7 @@ use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
 use crate::core::size;
 use crate::core::telemetry::Telemetry;
+use crate::core::token_groups::TokenGroups;
 use crate::core::token_keys::TokenKeys;
 use crate::core::unproven::UnprovenReplicas;
 use logging::Loggers;
@@ -81,6 +82,7 @@ pub struct Node {
 pub struct Resources {
     pub busyness: CpuUsage,
     pub budgets: Budgets,
+    pub token_groups: Arc<TokenGroups>,
     /// The rate and the memory of compaction.
     pub cleaning: Arc<CleanerBudget>,
     /// The rate of moves between log directories.
@@ -98,9 +100,12 @@ pub struct Resources {
 impl Resources {
     pub fn new(config: &Config, cores: usize) -> Self {
         let slots = config.max_incremental_fetch_session_cache_slots as usize;
+        let budgets = Budgets::new(config, cores);
+        let token_groups = TokenGroups::new(Arc::clone(budgets.pool(BudgetId::TokenGroups)));
         Self {
             busyness: CpuUsage::new(cores),
-            budgets: Budgets::new(config, cores),
+            budgets,
+            token_groups: Arc::new(token_groups),
             cleaning: Arc::new(CleanerBudget::new(cores)),
             dir_moves: Arc::default(),
             segment_lru: Arc::new(SharedSegmentLru::new(size(config.odradek_index_cache_bytes))),

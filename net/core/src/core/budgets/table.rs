@@ -63,7 +63,7 @@ use Limit::{ByConnection, Key, Parts};
 // The cache and the two budgets with keys take three quarters of `cores.memory.bytes`. The rows with
 // `Parts` share the last quarter. `Buffers` is no part of that sum, because the connections' own amounts
 // cover its memory: its limit only decides how much a connection reads ahead. `TransactionFrames` limits a
-// part of `ProduceFrames`.
+// part of `ProduceFrames`. `TokenGroups` comes on top of the sum, like the connections that hold it.
 budgets! {
     Produce "produce" = Parts(9),
         "Produce requests with many partitions", CHECK_REPLICAS;
@@ -126,6 +126,9 @@ budgets! {
     Transactions "transactions" = Key(|config| config.odradek_transaction_memory_bytes),
         "transactional ids and the partitions of their transactions",
         "let producers reuse their transactional ids, lower transactional.id.expiration.ms, or raise odradek.transaction.memory.bytes";
+    TokenGroups "token_groups" = Parts(16),
+        "long lists of groups from the OAuth tokens of connections",
+        "let the provider send only the groups that ACLs name, or raise cores.memory.bytes and restart the node";
 }
 
 const PARTS: u64 = 256;

@@ -26,7 +26,7 @@ use super::cluster::{
 use super::kafka::{Need, Right, Route};
 use super::requests::Request;
 use super::requests::Value::Empty;
-use super::tokens::{MEMBER, accept_tokens, log_in_with, present_token};
+use super::tokens::{MEMBER, accept_tokens, log_in_with, present_token, try_token};
 use super::walk::{mismatch, prepare, requests};
 use crate::testing::Client;
 use crate::tests::many_cores::Consumer;
@@ -94,6 +94,26 @@ fn every_api_is_served_by_the_right_of_a_group_until_the_user_leaves_it() {
         let wrong = cluster.run(async move |rt| walk(&rt, route, addr, topic_id).await);
         assert!(wrong.is_empty(), "{wrong:#?}");
     }
+}
+
+#[test]
+fn long_lists_of_groups_are_shared_and_stay_within_their_budget() {
+    let (cluster, _keys) = started(&["cores.memory.bytes=67108864"], vec![acl_of((Read, Topic))]);
+    let addr = cluster.broker(1);
+    let list = |user: usize| (0..4000).map(|it| format!("{user:02}{it:04}")).collect::<Vec<_>>();
+    cluster.run(async move |rt| {
+        let mut held = Vec::new();
+        // Each list counts as 216 000 bytes, so 19 fit into 4 MiB.
+        for user in (0..19).chain([0, 0]) {
+            held.push(log_in_with(&rt, addr, &list(user)).await);
+        }
+        let mut late = Client::connect(&rt, addr).await;
+        assert_eq!(try_token(&rt, &mut late, &list(19)).await, None);
+        log_in_with(&rt, addr, &list(19)[..10]).await;
+        drop(held.remove(1));
+        rt.sleep(SECOND).await;
+        log_in_with(&rt, addr, &list(19)).await;
+    });
 }
 
 /// Each route with the right that it needs, in an order in which the subject exists until the end.

@@ -44,6 +44,11 @@ pub(super) async fn log_in_with(rt: &Rt, addr: SocketAddr, groups: &[String]) ->
 
 /// Logs in, or in again. A second must have passed since the connection's last login.
 pub(super) async fn present_token(rt: &Rt, client: &mut Client, groups: &[String]) {
+    assert_eq!(try_token(rt, client, groups).await, Some(true), "the token is accepted");
+}
+
+/// Whether the token is accepted; `None` if the connection is closed.
+pub(super) async fn try_token(rt: &Rt, client: &mut Client, groups: &[String]) -> Option<bool> {
     let ends = rt.wall_ms() / 1000 + 3600;
     let claims =
         format!(r#"{{"sub":"{MEMBER}","iat":1,"exp":{ends},"realm":{{"groups":{groups:?}}}}}"#);
@@ -58,5 +63,5 @@ pub(super) async fn present_token(rt: &Rt, client: &mut Client, groups: &[String
         let response = SaslAuthenticateResponse::decode(cur, 1).expect("a response");
         response.error_code == 0 && response.auth_bytes.is_empty()
     });
-    assert_eq!(is_in.await, Some(true), "the token is accepted");
+    is_in.await
 }
