@@ -10,6 +10,7 @@ use crate::keys::{self, foreign};
 use crate::kind::Kind;
 use crate::layer::{Found, Inert, Source};
 use crate::node::Config;
+use crate::secret::without_login;
 use crate::table::{Key, Scope};
 use crate::topic;
 use crate::value::Value;
@@ -191,8 +192,9 @@ impl DescribedConfig {
     }
 }
 
+/// The keys with URLs are read-only, so no tool can write a hidden login back.
 fn shown(key: &Key, value: &Value) -> Option<String> {
-    if key.sensitive() { None } else { value.text() }
+    if key.sensitive() { None } else { value.text().map(|text| without_login(key.name, text)) }
 }
 
 /// Describes each key once. `set` is in the order of precedence.

@@ -106,6 +106,18 @@ pub fn redact_url(url: &str) -> String {
     }
 }
 
+/// The value of a key for a client, without the login if it is an HTTP URL. The query stays, because it is rarely
+/// secret, and tools compare the value with the one that they have configured.
+pub(crate) fn without_login(key: &str, value: String) -> String {
+    let is_url = URL_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
+    let hidden = value.split_once("://").filter(|(scheme, _)| is_url && scheme.starts_with("http"));
+    let hidden = hidden.and_then(|(scheme, rest)| {
+        let before_query = rest.split('?').next()?;
+        Some(format!("{scheme}://{HIDDEN}{}", &rest[before_query.rfind('@')?..]))
+    });
+    hidden.unwrap_or(value)
+}
+
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {

@@ -150,3 +150,19 @@ fn groups_and_subscriptions_are_described() {
     assert_eq!((interval.value.as_deref(), synonyms(&interval)), (Some("300000"), vec![]));
     assert_eq!(find(all, "metrics").value.as_deref(), Some(""));
 }
+
+#[test]
+fn a_url_is_described_without_its_login() {
+    for key in ["sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url"] {
+        for (url, shown) in [
+            ("https://me:zebra/@7@a/keys?app=1", "https://[hidden]@a/keys?app=1"),
+            ("https://a/keys?user=me@b", "https://a/keys?user=me@b"),
+            ("file:///me@b/keys", "file:///me@b/keys"),
+        ] {
+            let config = Config::builder().set(&format!("{key}={url}")).build().expect("valid");
+            let described = find(config.describe_broker(), key);
+            assert_eq!((described.value.as_deref(), described.read_only), (Some(shown), true));
+            assert_eq!(described.synonyms[0].value.as_deref(), Some(shown));
+        }
+    }
+}
