@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
-const { chromium } = require("playwright-core");
+const launch = require("./launch.js");
 const { audit, audits, checkControls } = require("./accessibility.js");
 
 const [browserName, url, binary, ...login] = process.argv.slice(2);
@@ -80,8 +80,7 @@ async function logOut(page) {
 }
 
 async function main() {
-  const executablePath = execFileSync("which", [browserName], { encoding: "utf8" }).trim();
-  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  const browser = await launch(browserName);
   try {
     const page = await browser.newPage({ viewport: wide, timezoneId: "Asia/Kolkata" });
     const log = [];

@@ -4,12 +4,12 @@
 // and a shell command that removes her from the group.
 
 const assert = require("node:assert/strict");
-const { exec, execFileSync } = require("node:child_process");
+const { exec } = require("node:child_process");
 const { once } = require("node:events");
 const http = require("node:http");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { promisify } = require("node:util");
-const { chromium } = require("playwright-core");
+const launch = require("../launch.js");
 
 const [browserName, url, address, provider, lifetime, leave] = process.argv.slice(2);
 const outliveToken = () => sleep(1000 * Number(lifetime) + 100);
@@ -102,9 +102,8 @@ async function logOut(page) {
 }
 
 async function main() {
-  const executablePath = execFileSync("which", [browserName], { encoding: "utf8" }).trim();
   const proxy = await startProxy();
-  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  const browser = await launch(browserName);
   try {
     const page = await browser.newPage();
     const log = [];
