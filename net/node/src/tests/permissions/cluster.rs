@@ -34,6 +34,8 @@ pub(crate) struct Cluster {
     users: Vec<String>,
     /// The settings for the next start of each node.
     pub(crate) settings: Vec<String>,
+    /// If it is not empty, each node's whole configuration.
+    pub(crate) configs: Vec<Config>,
 }
 
 struct Node {
@@ -59,7 +61,7 @@ impl Cluster {
         };
         let nodes = roles.iter().map(node).collect();
         let users = users.iter().map(AsRef::as_ref).chain(["admin", "node"]).map(str::to_owned);
-        Self { world, nodes, users: users.collect(), settings: Vec::new() }
+        Self { world, nodes, users: users.collect(), settings: Vec::new(), configs: Vec::new() }
     }
 
     pub(crate) fn broker(&self, node: usize) -> SocketAddr {
@@ -82,7 +84,8 @@ impl Cluster {
         let is_ready = Arc::<AtomicBool>::default();
         self.nodes[node].is_ready = Arc::clone(&is_ready);
         let ready = move |_| is_ready.store(true, Ordering::Relaxed);
-        let (starts, handle) = boot::core_starts(self.config(node), CORES, ready);
+        let config = self.configs.get(node).cloned().unwrap_or_else(|| self.config(node));
+        let (starts, handle) = boot::core_starts(config, CORES, ready);
         self.nodes[node].handle = Some(handle);
         for (core, start) in (0..).map(CoreId).zip(starts) {
             self.world.start_core(self.nodes[node].machine, core, move |rt| async move {
@@ -126,8 +129,13 @@ impl Cluster {
 
     /// Removes the metadata log of a node that does not run.
     pub(crate) fn lose_metadata_log(&self, node: usize) {
+        self.remove_dir(node, "/data/__cluster_metadata-0");
+    }
+
+    /// Removes a directory of a node that does not run.
+    pub(crate) fn remove_dir(&self, node: usize, path: &'static str) {
         let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
-        let task = async move { rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await };
+        let task = async move { rt.remove_dir_all(Path::new(path)).await };
         self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("removed");
     }
 
