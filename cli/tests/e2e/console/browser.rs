@@ -9,7 +9,7 @@ use crate::support::broker::{Broker, binary};
 use crate::support::client::create_topic;
 use crate::support::fetched::fetched;
 use crate::support::needs::{Need, chromium, is_left_to_slow_run};
-use crate::support::{network, process};
+use crate::support::{process, seccomp};
 
 const PLAYWRIGHT: &str = "playwright-core@1.64.1";
 const AXE: &str = "axe-core@4.14.1";
@@ -33,7 +33,6 @@ fn go_through(logins: bool) {
         return;
     }
     let modules = playwright();
-    let _unchanged = network::keep_unchanged();
     let changes = format!("odradek.console.allow.changes={}", !logins);
     let (nodes, console) = cluster(logins, &[&changes, "odradek.registry.listener=127.0.0.1:0"]);
     let source = Broker::own(&[]);
@@ -43,7 +42,7 @@ fn go_through(logins: bool) {
     node.args([&chromium(), &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
     node.env("NODE_PATH", modules).env("ODRADEK_PASSWORD", "admin");
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address()).env("MIRROR_SOURCE", source.address());
-    let out = process::run(node, b"", 6 * LIMIT).expect_success();
+    let out = seccomp::without_netlink(|| process::run(node, b"", 6 * LIMIT)).expect_success();
     println!("{out}");
     assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 8, "{out}");
 }

@@ -5,43 +5,12 @@
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
-
-/// The number of networks that exist, or minus the number of browsers that run.
-static USERS: Mutex<i32> = Mutex::new(0);
-static HAS_LEFT: Condvar = Condvar::new();
-
-/// A share in [`USERS`]: 1 for a network, and −1 for a browser. Any number of one kind can run together.
-pub(crate) struct Turn(i32);
-
-impl Turn {
-    fn wait_for(kind: i32) -> Self {
-        let users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
-        let users = HAS_LEFT.wait_while(users, |users| *users * kind < 0);
-        *users.unwrap_or_else(PoisonError::into_inner) += kind;
-        Self(kind)
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        *USERS.lock().unwrap_or_else(PoisonError::into_inner) -= self.0;
-        HAS_LEFT.notify_all();
-    }
-}
-
-/// Waits until no test changes the machine's network, and keeps it so. Chromium ends its requests with
-/// `ERR_NETWORK_CHANGED` when any device comes or goes.
-pub(crate) fn keep_unchanged() -> Turn {
-    Turn::wait_for(-1)
-}
 
 /// A bridge, and the nodes on it.
 pub(crate) struct Network {
     /// Makes device and namespace names unique across tests and test runs.
     run: u32,
     nodes: u8,
-    _changing: Turn,
 }
 
 impl Network {
@@ -49,7 +18,7 @@ impl Network {
     pub(crate) fn new(nodes: u8) -> Option<Self> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let run = std::process::id() * 4 + MADE.fetch_add(1, Ordering::Relaxed);
-        let network = Self { run, nodes, _changing: Turn::wait_for(1) };
+        let network = Self { run, nodes };
         let bridge = network.bridge();
         let at_bridge = format!("{}/24", network.address(254));
         let is_made = ip(&["link", "add", &bridge, "type", "bridge"])

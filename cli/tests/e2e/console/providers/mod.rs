@@ -18,7 +18,7 @@ use super::browser::playwright;
 use crate::support::broker::{Broker, binary, free_port, home};
 use crate::support::needs::chromium;
 use crate::support::process::Running;
-use crate::support::{eventually, network, process};
+use crate::support::{eventually, process, seccomp};
 
 const PAGE: &str = include_str!("../../../../manual/single-sign-on.md");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/console/providers");
@@ -120,12 +120,11 @@ impl Site {
     /// Runs the steps of `login.js`. `leave` is a command that removes alice from her group.
     fn go_through(&self, lifetime_s: u32, leave: &str) {
         let modules = playwright();
-        let _unchanged = network::keep_unchanged();
         let mut node = self.as_admin("node");
         node.arg(format!("{SCRIPTS}/login.js")).env("NODE_PATH", modules);
         node.args([&chromium(), &self.public_url, &self.console, &self.provider]);
         node.args([&lifetime_s.to_string(), leave]);
-        let out = process::run(node, b"", 3 * LIMIT).expect_success();
+        let out = seccomp::without_netlink(|| process::run(node, b"", 3 * LIMIT)).expect_success();
         assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 5, "{out}");
     }
 
