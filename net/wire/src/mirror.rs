@@ -102,6 +102,15 @@ wire! {
         configs: Vec<MirrorSetting>,
     }
 
+    /// The producer ids that a cluster's first mirror has skipped, so that the cluster never issues them.
+    struct SkippedProducerIds {
+        start: i64,
+        /// Exclusive.
+        end: i64,
+        /// The only cluster that it has ever copied. Its logs may have that cluster's ids in the range.
+        peer: String,
+    }
+
     /// A topic of this cluster that cannot be copied any more.
     struct FailedTopic {
         topic_id: Uuid,

@@ -102,6 +102,9 @@ impl Controller {
             let record = ProducerIdsRecord { broker_id, broker_epoch: epoch, next_producer_id };
             records.push(record.into());
         }
+        if request.producer_id_end.is_some() {
+            records.extend(crate::mirror::entries::producer_source_record(&self.image, None));
+        }
         if request.topics.iter().any(|topic| topic.id.is_some()) {
             records.extend(self.note_foreign_ids());
         }

@@ -2,20 +2,25 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `odradek.mirror:mirror:NAME` | id, state, source cluster |
+//! | `odradek.mirror:mirror:NAME` | id, state, source cluster, start and end of the producer ids that the source has skipped |
 //! | `odradek.mirror:setting:NAME:KEY` | the setting |
 //! | `odradek.mirror:topic:ID` | mirror, state, failure, source topic, source cluster |
 //! | `odradek.mirror:cut:ID:PARTITION` | epoch, offset, previous epoch, lowest offset, time |
 //! | `odradek.producer.ids` | the end of the old ids, the start of the new ones |
+//! | `odradek.producer.sources` | whose producers the logs may have: `none`, `only` and a cluster, or `several` |
 //! | `odradek.used.id:ID` | the source topic of a deleted copy |
 //! | `odradek.used.id:any` | a deleted topic may have had any id of another cluster |
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
+use wire::mirror::SkippedProducerIds;
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::{Cut, Mirror, MirrorSettings, MirrorState, MirroredTopic, TopicState};
+use crate::controller::notes::Note;
+use crate::controller::restore::Restore;
 use crate::image::{ConfigMap, ConfigResource, Delta, Image};
 
 impl Image {
@@ -44,6 +49,7 @@ impl Image {
             state: MirrorState::from_code(words.next()?.parse().ok()?)
                 .unwrap_or(MirrorState::Paused),
             source_cluster_id: cluster_id(words.next()),
+            skipped_by_source: range(&mut words),
             settings: MirrorSettings::stored(settings.collect()),
         })
     }
@@ -99,6 +105,27 @@ impl Image {
         });
         let (old_end, start) = moved.unwrap_or((0, 0));
         OwnProducerIds { old_end, start, end }
+    }
+
+    /// The producer ids that this cluster never issues, if it has got producers from one other cluster only.
+    #[must_use]
+    pub fn skipped_producer_ids(&self) -> Option<SkippedProducerIds> {
+        let peer = cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))?;
+        // Lost metadata may have had other ids, and other mirrors.
+        let is_whole = Restore::of(self).is_none()
+            && Note::Recoveries.value(self).is_none_or(|count| count == "0");
+        let OwnProducerIds { old_end, start, .. } = self.own_producer_ids();
+        is_whole.then_some(SkippedProducerIds { start: old_end, end: start, peer })
+    }
+
+    /// The producer ids that stand for this cluster's own producers in the topics of a mirror, although they are
+    /// low. With a third cluster on either side, any low id may be one of its producers.
+    #[must_use]
+    pub fn unshared_producer_ids(&self, mirror: &str) -> Range<i64> {
+        let peer = self.skipped_producer_ids().map(|it| it.peer);
+        let mirror =
+            self.mirror(mirror).filter(|it| peer.is_some() && it.source_cluster_id == peer);
+        mirror.map_or(0..0, |it| it.skipped_by_source)
     }
 
     /// Kafka's controllers and older ones leave the entry behind when they delete a topic.
@@ -182,6 +209,12 @@ fn parse_topic(text: &str) -> Option<MirroredTopic> {
     })
 }
 
+/// The range in the next two words. It is empty if an older entry lacks them.
+fn range(words: &mut std::str::Split<'_, char>) -> Range<i64> {
+    let mut number = || words.next()?.parse::<i64>().ok();
+    number().zip(number()).map_or(0..0, |(start, end)| start..end)
+}
+
 /// A cluster id is any text, so its spaces are escaped.
 fn cluster_word(id: Option<&str>) -> String {
     id.unwrap_or_default().replace('%', "%25").replace(' ', "%20")
@@ -215,8 +248,19 @@ pub(crate) fn record(name: String, value: Option<String>) -> MetadataRecord {
 /// The record of a mirror without its settings.
 pub(crate) fn mirror_record(mirror: &Mirror) -> MetadataRecord {
     let source = cluster_word(mirror.source_cluster_id.as_deref());
-    let text = format!("{} {} {source}", mirror.id, mirror.state.code());
+    let Range { start, end } = mirror.skipped_by_source;
+    let text = format!("{} {} {source} {start} {end}", mirror.id, mirror.state.code());
     record(mirror_key(&mirror.name), Some(text))
+}
+
+/// The record which notes that the producers of a cluster, or of an unknown one, may reach this cluster's logs.
+/// Metadata without the entry never gets it, because its earlier sources are not known.
+pub(crate) fn producer_source_record(image: &Image, id: Option<&str>) -> Option<MetadataRecord> {
+    let known = value(image, PRODUCER_SOURCES)?;
+    let only = format!("{ONLY}{}", cluster_word(id));
+    let is_only = id.is_some() && (known == NO_SOURCE || known == only);
+    let new = if is_only { only } else { "several".to_owned() };
+    (new != known).then(|| record(PRODUCER_SOURCES.to_owned(), Some(new)))
 }
 
 pub(crate) fn topic_record(id: TopicId, topic: &MirroredTopic) -> MetadataRecord {
@@ -252,3 +296,6 @@ pub(crate) const MIRROR: &str = "odradek.mirror:mirror:";
 pub(crate) const TOPIC: &str = "odradek.mirror:topic:";
 const CUT: &str = "odradek.mirror:cut:";
 pub(crate) const PRODUCER_IDS: &str = "odradek.producer.ids";
+pub(crate) const PRODUCER_SOURCES: &str = "odradek.producer.sources";
+pub(crate) const NO_SOURCE: &str = "none";
+const ONLY: &str = "only ";

@@ -14,6 +14,7 @@ pub mod poll;
 mod settings;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use engine::ids::{LeaderEpoch, Offset, TopicId};
 use wire::primitives::Uuid;
@@ -34,6 +35,9 @@ pub struct Mirror {
     pub state: MirrorState,
     /// Recorded at the first contact. No other cluster is accepted as the source after that.
     pub source_cluster_id: Option<String>,
+    /// The producer ids that can have reached the source only from this cluster, as of the last poll. Empty if
+    /// none are known.
+    pub skipped_by_source: Range<i64>,
     pub settings: MirrorSettings,
 }
 

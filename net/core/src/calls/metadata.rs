@@ -117,6 +117,7 @@ impl ReportMirror {
             partitions: request.partitions,
             empty_schemas: request.empty_schemas,
             schemas_step: request.schemas_step,
+            skipped_producer_ids: request.skipped_producer_ids,
         }
     }
 }

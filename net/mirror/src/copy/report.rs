@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::error::MirrorError;
-use engine::ids::LeaderEpoch;
+use engine::ids::{LeaderEpoch, ProducerId};
 use net_metadata::controller::link::ControllerLink;
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
@@ -62,8 +62,11 @@ pub(super) async fn stop(cx: Cx, key: PartitionKey, epoch: LeaderEpoch) {
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     while is_due() {
         if let Some((partition, _)) = cx.partition(key) {
-            let own = cx.core.with_image(|image| image.own_producer_ids());
-            match partition.finish_mirror(epoch, |id| own.may_collide(id)).await {
+            let (own, unshared) = cx.core.with_image(|image| {
+                (image.own_producer_ids(), image.unshared_producer_ids(&cx.mirror.borrow().name))
+            });
+            let collides = |id: ProducerId| own.may_collide(id) && !unshared.contains(&id.0);
+            match partition.finish_mirror(epoch, collides).await {
                 _ if !is_due() => return,
                 Ok(mut aborted) => {
                     aborted.truncate(ABORTED_MAX);

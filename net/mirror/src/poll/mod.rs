@@ -6,6 +6,7 @@
 //! | `topics` | reports new, grown, reconfigured and lost topics to the controller |
 //! | `schemas` | makes way for the source's `_schemas` |
 //! | `acls` | reports the ACLs |
+//! | `producer_ids` | reports the producer ids that the source has skipped |
 //! | `reading`, `marks` | read the source's groups, and then its high watermarks |
 //! | `groups` | gives the groups to their coordinators |
 //! | `own` | this cluster's side: the mirror's topics, and requests to its brokers |
@@ -17,6 +18,7 @@ mod groups;
 mod listing;
 mod marks;
 mod own;
+mod producer_ids;
 mod reading;
 mod schemas;
 mod topics;

@@ -23,6 +23,7 @@ use wire::msg::report_mirror::{FailedTopic, ReportMirrorRequest, SourceTopic};
 use super::acls::Acls;
 use super::listing::{Listing, list};
 use super::own::{OwnTopic, Scope};
+use super::producer_ids::ProducerIds;
 use super::{Poller, Subject, schemas};
 use crate::source::{Source, SourceError};
 
@@ -44,10 +45,11 @@ struct Poll<'a> {
 /// Polls at once, and then after each interval, until the poller is retired.
 pub(super) async fn run(poller: &Poller) {
     let (mut doubts, mut acls) = (Doubts::default(), Acls::default());
+    let mut ids = ProducerIds::default();
     while !poller.is_over() {
         let began = poller.core.rt.now();
         let mut findings = Findings::default();
-        let pause = match poll(poller, &mut doubts, &mut acls).await {
+        let pause = match poll(poller, &mut doubts, &mut acls, &mut ids).await {
             Ok(false) => poller.interval(),
             Ok(true) => FOLLOW_UP,
             Err(error) => {
@@ -63,7 +65,12 @@ pub(super) async fn run(poller: &Poller) {
 }
 
 /// Returns whether the next poll should follow soon.
-async fn poll(poller: &Poller, doubts: &mut Doubts, acls: &mut Acls) -> Result<bool, SourceError> {
+async fn poll(
+    poller: &Poller,
+    doubts: &mut Doubts,
+    acls: &mut Acls,
+    ids: &mut ProducerIds,
+) -> Result<bool, SourceError> {
     let Some((mirror, source)) = poller.source() else { return Ok(false) };
     let began = poller.core.rt.now();
     if mirror.state == MirrorState::Paused {
@@ -102,6 +109,7 @@ async fn poll(poller: &Poller, doubts: &mut Doubts, acls: &mut Acls) -> Result<b
     let listing = Rc::new(listing);
     poller.listing.replace(Some(Rc::clone(&listing)));
     poller.changed.wake_all();
+    poll.is_complete &= ids.poll(poller, (&mirror, &source), &listing, &mut poll.findings).await;
     // ACLs come first, so that no new topic is ever without its own.
     let has_denials = acls.poll(poller, &source, &listing, &mut poll.findings).await;
     poll.make_way_for_schemas(&listing).await;

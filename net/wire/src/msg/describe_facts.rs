@@ -7,6 +7,7 @@
 //! callers keep the responses of many nodes.
 
 use crate::error_code::ErrorCode;
+use crate::mirror::SkippedProducerIds;
 use crate::mirror_facts::MirrorFacts;
 use crate::msg::describe_log_dirs::DescribeLogDirsResponse;
 use crate::primitives::Uuid;
@@ -188,6 +189,8 @@ wire! {
         has_lost_all_schemas: bool [0.., tag 16],
         /// Sorted by name.
         mirrors: Vec<MirrorFacts> [0.., tag 17],
+        /// It comes with any sections, unless a third cluster's producers may have written to this one.
+        skipped_producer_ids: Option<SkippedProducerIds> [0.., tag 30] = None,
     }
 
     /// How busy a node is. Rates cover the last 5 to 10 seconds. Totals count from the node's start, so two

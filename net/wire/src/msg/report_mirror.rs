@@ -1,7 +1,7 @@
 //! ReportMirror, v0, Odradek's own: a broker reports to the active controller what it has seen in a mirror's
 //! source, and what its partitions have done. Brokers repeat a report until the metadata shows its effect.
 
-pub use crate::mirror::{FailedTopic, PartitionReport, SourceAcl, SourceTopic, event, schemas_step};
+pub use crate::mirror::{FailedTopic, PartitionReport, SkippedProducerIds, SourceAcl, SourceTopic, event, schemas_step};
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
@@ -26,6 +26,8 @@ wire! {
         empty_schemas: Uuid [0.., tag 0],
         /// One of [`schemas_step`].
         schemas_step: i8 [0.., tag 1],
+        /// Null if they have not changed. An empty range says that they are not known any more.
+        skipped_producer_ids: Option<SkippedProducerIds> [0.., tag 2] = None,
     }
 
     /// The result.

@@ -122,7 +122,14 @@ impl Controller {
         self.check_all_serve_mirrors()?;
         let mut records = setting_records(name, &BTreeMap::new(), &settings.explicit);
         let id = turn.random.uuid();
-        let mirror = Mirror { name: name.clone(), id, state, source_cluster_id: None, settings };
+        let mirror = Mirror {
+            name: name.clone(),
+            id,
+            state,
+            source_cluster_id: None,
+            skipped_by_source: 0..0,
+            settings,
+        };
         records.push(entries::mirror_record(&mirror));
         records.extend(self.move_producer_ids(turn));
         Ok(Plan { records, ..Plan::default() })
@@ -249,7 +256,14 @@ impl Controller {
             }
         }
         if state != mirror.state {
-            plan.records.push(entries::mirror_record(&Mirror { state, ..mirror }));
+            // The source may have copied a third cluster since the last poll.
+            let skipped_by_source =
+                if state == MirrorState::Running { 0..0 } else { mirror.skipped_by_source.clone() };
+            plan.records.push(entries::mirror_record(&Mirror {
+                state,
+                skipped_by_source,
+                ..mirror
+            }));
         }
         Ok(plan)
     }

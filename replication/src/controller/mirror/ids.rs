@@ -30,6 +30,7 @@ impl Controller {
         };
         vec![
             entries::record(entries::PRODUCER_IDS.to_owned(), Some(format!("{} {start}", ids.end))),
+            entries::record(entries::PRODUCER_SOURCES.to_owned(), Some(entries::NO_SOURCE.into())),
             ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id: start }.into(),
         ]
     }

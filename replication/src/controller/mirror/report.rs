@@ -2,7 +2,9 @@
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use lean::{SortedMap, SortedSet};
-use wire::mirror::{FailedTopic, PartitionReport, SourceAcl, SourceTopic, event};
+use wire::mirror::{
+    FailedTopic, PartitionReport, SkippedProducerIds, SourceAcl, SourceTopic, event,
+};
 use wire::primitives::Uuid;
 use wire::record::metadata::MetadataRecord;
 
@@ -27,6 +29,7 @@ pub struct MirrorReport {
     pub partitions: Vec<PartitionReport>,
     pub empty_schemas: Uuid,
     pub schemas_step: i8,
+    pub skipped_producer_ids: Option<SkippedProducerIds>,
 }
 
 /// What a report changes.
@@ -133,6 +136,15 @@ impl Controller {
             && mirror.state != MirrorState::Stopped
         {
             mirror.source_cluster_id.clone_from(&report.source_cluster_id);
+            effects.records.push(entries::mirror_record(&mirror));
+            let source = report.source_cluster_id.as_deref();
+            effects.records.extend(entries::producer_source_record(&self.image, source));
+        }
+        if let Some(ids) = &report.skipped_producer_ids
+            && mirror.state == MirrorState::Running
+            && mirror.skipped_by_source != (ids.start..ids.end)
+        {
+            mirror.skipped_by_source = ids.start..ids.end;
             effects.records.push(entries::mirror_record(&mirror));
         }
         self.read_partitions(&mirror, broker, &report.partitions, &mut effects);

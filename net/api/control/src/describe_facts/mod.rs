@@ -83,6 +83,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         metadata_dirs: dirs.split_off(dirs.len().min(cx.core.dirs.len())),
         dirs,
         ages_ms,
+        skipped_producer_ids: cx.image().skipped_producer_ids(),
         ..DescribeFactsResponse::default()
     };
     add_mirrors(&viewer, &mut cores, &topics, &mut response).await;

@@ -3,6 +3,7 @@
 
 mod groups;
 mod old_source;
+mod producer_ids;
 mod schemas;
 mod topics;
 
@@ -168,6 +169,12 @@ impl Sites {
             self.on(*node, async move |mut it| facts(&mut it, &request()).await.mirrors)
         };
         nodes.iter().flat_map(of).collect()
+    }
+
+    /// The first partition of `t`, as its leader among these nodes knows it.
+    fn led(&self, nodes: &[NodeId]) -> Option<wire::mirror_facts::MirrorPartitionFacts> {
+        let topics = self.facts(nodes).into_iter().flat_map(|it| it.topics);
+        topics.flat_map(|it| it.partitions).find(|it| it.partition == 0)
     }
 
     fn poll(&self) -> MirrorPollFacts {

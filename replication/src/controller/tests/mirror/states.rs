@@ -303,3 +303,35 @@ fn a_cut_needs_a_failed_topic_and_the_epoch_of_its_preview() {
     assert_eq!(world.delete_named("t"), Ok(()));
     assert_eq!(world.controller.image().mirror_cut(id, PartitionId(0)), None);
 }
+
+#[test]
+fn the_ids_that_a_source_has_skipped_count_only_between_two_clusters() {
+    let mut world = World::mirroring(&[]);
+    let unshared = |world: &World| world.controller.image().unshared_producer_ids("m");
+    let tell = |world: &mut World, end| {
+        let ids = wire::mirror::SkippedProducerIds { start: 0, end, peer: String::new() };
+        let report = MirrorReport { skipped_producer_ids: Some(ids), ..world.empty_report(1) };
+        assert_eq!(world.deliver(&report), Ok(vec![]));
+        unshared(world)
+    };
+    assert_eq!(unshared(&world), 0..0);
+    assert_eq!([9, 0, 7].map(|end| tell(&mut world, end)), [0..9, 0..0, 0..7]);
+    world.stop_all();
+    assert_eq!(tell(&mut world, 9), 0..7, "a stop keeps them, and a late poll changes nothing");
+    assert!(world.act(&request(action::START)).is_ok());
+    assert_eq!((unshared(&world), tell(&mut world, 9)), (0..0, 0..9));
+    let peer = |world: &World| world.controller.image().skipped_producer_ids().map(|it| it.peer);
+    assert_eq!(peer(&world).as_deref(), Some("the source"));
+
+    let of_third = |action| MirrorAction { mirror: "n".into(), ..request(action) };
+    assert!(world.act(&of_third(action::CREATE)).is_ok());
+    let contact = MirrorReport {
+        mirror: "n".into(),
+        mirror_id: world.controller.image().mirror("n").expect("created").id,
+        source_cluster_id: Some("a third".into()),
+        ..world.empty_report(1)
+    };
+    assert_eq!(world.deliver(&contact), Ok(vec![]));
+    assert!([action::STOP, action::DELETE].iter().all(|it| world.act(&of_third(*it)).is_ok()));
+    assert_eq!((unshared(&world), peer(&world)), (0..0, None));
+}

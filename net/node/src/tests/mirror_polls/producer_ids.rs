@@ -1,0 +1,51 @@
+//! The producers that the first primary remembers when the writes return to it.
+
+use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
+use engine::compress::Codecs;
+use engine::ids::{ProducerEpoch, ProducerId};
+
+use super::*;
+use crate::tests::transactions::{init, produce};
+
+impl Sites {
+    /// Sends the first batch of the producer with the id 0 to the first partition of `t`.
+    fn send_first_batch(&self, nodes: &[NodeId]) {
+        let send = |node: &NodeId| {
+            let mut builder = BatchBuilder::new(BatchOptions {
+                producer_id: ProducerId(0),
+                producer_epoch: ProducerEpoch(0),
+                base_sequence: 0,
+                ..BatchOptions::default()
+            });
+            builder.push(&NewRecord { timestamp: 1, value: Some(b"v"), ..NewRecord::default() });
+            let batch = builder.build(&mut Codecs::default());
+            self.on(*node, async move |mut it| produce(&mut it, 12, None, &batch, &[0]).await)
+        };
+        self.until(true, || nodes.iter().any(|it| send(it) == [ErrorCode::NONE]));
+    }
+}
+
+#[test]
+fn a_producer_is_forgotten_only_if_both_clusters_have_issued_its_id() {
+    // The second end has the record that clears the producers, and the batch of the other producer.
+    for (issuers, end) in [(&[SOURCE][..], 2), (&[SOURCE, COPY[0]][..], 4)] {
+        let sites = Sites::start(12, &["transaction.state.log.replication.factor=1"], &[]);
+        for node in issuers {
+            let init_at = |mut it: Client| async move { init(&mut it, "x").await.id };
+            assert_eq!(sites.on(*node, init_at), 0);
+        }
+        sites.write(&[SOURCE], 1);
+        sites.create_mirror(COPY[0], SOURCE, &[]);
+        sites.until(Some(1), || sites.led(COPY).map(|it| it.high_watermark));
+        sites.fail_over();
+        sites.write(&[SOURCE], 1);
+        sites.send_first_batch(COPY);
+        sites.fail_back("t");
+        sites.until(Some(2), || sites.led(&[SOURCE]).map(|it| it.high_watermark));
+        sites.alter(SOURCE, AlterMirrorRequest { action: action::STOP, ..Default::default() });
+        sites.until(Some(TopicState::Stopped), || sites.state(SOURCE, "t"));
+        sites.send_first_batch(&[SOURCE]);
+        let next = sites.on(SOURCE, async |mut it| super::produce(&mut it, "t", 0, &["v"]).await);
+        assert_eq!(next, (ErrorCode::NONE, end));
+    }
+}
