@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `odradek.mirror:mirror:NAME` | id, state, source cluster, start and end of the producer ids that the source has skipped |
 //! | `odradek.mirror:setting:NAME:KEY` | the setting |
-//! | `odradek.mirror:topic:ID` | mirror, state, failure, source topic, source cluster |
+//! | `odradek.mirror:topic:ID` | mirror, state, failure, source topic, source cluster, start and end of the last drill |
 //! | `odradek.mirror:cut:ID:PARTITION` | epoch, offset, previous epoch, lowest offset, time |
 //! | `odradek.producer.ids` | the end of the old ids, the start of the new ones |
 //! | `odradek.producer.sources` | whose producers the logs may have: `none`, `only` and a cluster, or `several` |
@@ -15,12 +15,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
-use wire::mirror::SkippedProducerIds;
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::{Cut, Mirror, MirrorSettings, MirrorState, MirroredTopic, TopicState};
-use crate::controller::notes::Note;
-use crate::controller::restore::Restore;
 use crate::image::{ConfigMap, ConfigResource, Delta, Image};
 
 impl Image {
@@ -107,25 +104,9 @@ impl Image {
         OwnProducerIds { old_end, start, end }
     }
 
-    /// The producer ids that this cluster never issues, if it has got producers from one other cluster only.
-    #[must_use]
-    pub fn skipped_producer_ids(&self) -> Option<SkippedProducerIds> {
-        let peer = cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))?;
-        // Lost metadata may have had other ids, and other mirrors.
-        let is_whole = Restore::of(self).is_none()
-            && Note::Recoveries.value(self).is_none_or(|count| count == "0");
-        let OwnProducerIds { old_end, start, .. } = self.own_producer_ids();
-        is_whole.then_some(SkippedProducerIds { start: old_end, end: start, peer })
-    }
-
-    /// The producer ids that stand for this cluster's own producers in the topics of a mirror, although they are
-    /// low. With a third cluster on either side, any low id may be one of its producers.
-    #[must_use]
-    pub fn unshared_producer_ids(&self, mirror: &str) -> Range<i64> {
-        let peer = self.skipped_producer_ids().map(|it| it.peer);
-        let mirror =
-            self.mirror(mirror).filter(|it| peer.is_some() && it.source_cluster_id == peer);
-        mirror.map_or(0..0, |it| it.skipped_by_source)
+    /// The one cluster from which producers may have come to this one, if there is no other.
+    pub(crate) fn only_producer_source(&self) -> Option<String> {
+        cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))
     }
 
     /// Kafka's controllers and older ones leave the entry behind when they delete a topic.
@@ -206,6 +187,7 @@ fn parse_topic(text: &str) -> Option<MirroredTopic> {
         state: state.unwrap_or(TopicState::Paused),
         source_topic_id: TopicId(words.next()?.parse().ok()?),
         source_cluster_id: cluster_id(words.next()),
+        drill_ms: range(&mut words),
     })
 }
 
@@ -264,10 +246,12 @@ pub(crate) fn producer_source_record(image: &Image, id: Option<&str>) -> Option<
 }
 
 pub(crate) fn topic_record(id: TopicId, topic: &MirroredTopic) -> MetadataRecord {
-    let MirroredTopic { mirror, state, source_topic_id, source_cluster_id } = topic;
+    let MirroredTopic { mirror, state, source_topic_id, source_cluster_id, drill_ms } = topic;
     let (code, failure) = (state.code(), state.failure_code());
     let source = cluster_word(source_cluster_id.as_deref());
-    record(topic_key(id), Some(format!("{mirror} {code} {failure} {source_topic_id} {source}")))
+    let Range { start, end } = drill_ms;
+    let text = format!("{mirror} {code} {failure} {source_topic_id} {source} {start} {end}");
+    record(topic_key(id), Some(text))
 }
 
 pub(crate) fn cut_record(topic: TopicId, partition: PartitionId, cut: Cut) -> MetadataRecord {

@@ -75,9 +75,19 @@ pub struct MirroredTopic {
     pub source_topic_id: TopicId,
     /// The source's cluster id, once it is known.
     pub source_cluster_id: Option<String>,
+    /// When the copy was last stopped and then started again, in Unix milliseconds. It is empty until that start,
+    /// and begins at 0 without a stop. A switch or a failback into the topic clears it.
+    pub drill_ms: Range<i64>,
 }
 
 impl MirroredTopic {
+    /// The time of the last drill, if the topic is being copied again.
+    #[must_use]
+    pub fn past_drill_ms(&self) -> Option<Range<i64>> {
+        Some(self.drill_ms.clone())
+            .filter(|it| self.state == TopicState::Mirroring && !it.is_empty())
+    }
+
     /// Whether this is the cluster's own `_schemas`, which is read-only until a poll has checked that it is empty.
     /// Unlike an adopted topic, it has no source.
     #[must_use]
@@ -136,6 +146,13 @@ pub struct Cut {
 }
 
 impl Cut {
+    /// The offset from which the records that this cluster's leader had in `epoch` may be set aside.
+    #[must_use]
+    pub fn end_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        let has_missed_one = self.previous.is_some_and(|previous| epoch < previous);
+        (epoch < self.epoch).then_some(if has_missed_one { self.lowest } else { self.offset })
+    }
+
     /// Whether this cluster's own leaders used `epoch` before the cut. The source's leader epochs are far lower.
     #[must_use]
     pub fn follows_own(&self, epoch: LeaderEpoch) -> bool {

@@ -1,6 +1,7 @@
 //! Groups that a mirror copies from another cluster. A copy changes only a group without members. There it
 //! replaces even a client's commit, which would make the group skip records when it moves here.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use wire::primitives::Uuid;
@@ -9,7 +10,7 @@ use super::commit::{change, check_name};
 use super::consumer::Key;
 use super::migration::PendingTombstones;
 use super::offsets::{Change, CommittedOffset};
-use super::out::Response;
+use super::out::{AfterAppend, Response};
 use super::{CurrentTime, GROUP_BYTES, Group, GroupError, NewOffset, Shard, Ticket};
 
 /// Returns the topic id and the end offset of a partition whose later records were set aside, and the time in
@@ -64,6 +65,35 @@ impl Shard {
         }
     }
 
+    /// Deletes the offsets that clients have committed during a drill, after the source's have replaced all that
+    /// they can. `drill_of` gives the time of a topic's drill in Unix milliseconds. The response is an empty list.
+    pub fn undo_drill(
+        &mut self,
+        ticket: Ticket,
+        group: &str,
+        drill_of: &dyn Fn(&str) -> Option<Range<i64>>,
+    ) {
+        if let Err(error) = self.check_copy(group) {
+            return self.out.respond(ticket, Response::Parts(Err(error)));
+        }
+        let mut gone = Vec::new();
+        if let Some(found) = self.groups.get(group) {
+            for (topic, partition, old) in found.offsets.iter().filter(|it| !it.2.is_copy) {
+                if drill_of(topic).is_some_and(|it| it.contains(&old.commit_ms))
+                    && !found.offsets.is_moving(topic, partition)
+                {
+                    gone.push(Change { topic: Rc::clone(topic), partition, offset: None });
+                }
+            }
+        }
+        if gone.is_empty() {
+            return self.out.respond(ticket, done());
+        }
+        let (records, changes) = self.tombstones(group, gone);
+        let response = Some((ticket, done()));
+        self.out.append(records, AfterAppend::Offsets { group: group.into(), changes, response });
+    }
+
     /// Lowers the group's offsets to the ends of partitions whose later records were set aside. Other records
     /// will get those offsets, and the group would skip them. Returns how many offsets it has visited.
     pub fn lower_offsets(
@@ -80,14 +110,15 @@ impl Shard {
             if !is_of_topic || old.offset <= offset || old.commit_ms > time_ms {
                 return None;
             }
+            // A client's offset keeps its time, by which it is known to be from a drill.
             let lowered = CommittedOffset {
                 offset,
                 leader_epoch: -1,
                 metadata: Box::default(),
-                commit_ms: now.wall_ms,
+                commit_ms: if old.is_copy { now.wall_ms } else { old.commit_ms },
                 expire_ms: -1,
                 topic_id,
-                is_copy: true,
+                is_copy: old.is_copy,
             };
             Some(Change { topic: Rc::clone(topic), partition, offset: Some(lowered) })
         });

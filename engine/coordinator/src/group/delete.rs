@@ -83,7 +83,11 @@ impl Shard {
     }
 
     /// Appends all tombstones but those of the last batch, which are returned.
-    fn tombstones(&mut self, group: &str, gone: Vec<Change>) -> (Vec<Entry>, Vec<Change>) {
+    pub(super) fn tombstones(
+        &mut self,
+        group: &str,
+        gone: Vec<Change>,
+    ) -> (Vec<Entry>, Vec<Change>) {
         let (mut records, mut changes, mut bytes) = (Vec::new(), Vec::new(), 0);
         let all = offsets::entries(group, &gone).expect("keys that were written before");
         for (change, record) in gone.into_iter().zip(all) {

@@ -6,6 +6,7 @@
 mod copies;
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::ids::{LeaderEpoch, Offset, TopicId};
@@ -32,13 +33,14 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     cx.claim(request.groups.len() + request.partitions.len()).await;
     let offsets = offsets(cx, &request).await;
     let beyond_gaps = beyond_gaps(cx, &request, &offsets).await;
-    let CopyGroupsRequest { broker_id, mirror, groups, .. } = request;
-    let mirror = &mirror;
+    let CopyGroupsRequest { broker_id, mirror, groups, drilled_topics, .. } = request;
+    let (mirror, drilled) =
+        (&mirror, &Arc::new(drilled_topics.into_iter().collect::<lean::SortedSet<_>>()));
     let copies = groups.into_iter().map(|group| async move {
         let copied = async {
             let (shard, core) = cx.group_owner_core(&group.group_id).map_err(Failure::bare)?;
-            let call =
-                CopyGroup { shard, broker_id, mirror: mirror.clone(), group: Box::new(group) };
+            let (mirror, drilled) = (mirror.clone(), Arc::clone(drilled));
+            let call = CopyGroup { shard, broker_id, mirror, group: Box::new(group), drilled };
             let unavailable = Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             cx.call(core, call).await.unwrap_or(Err(unavailable))
         };

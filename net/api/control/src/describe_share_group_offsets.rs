@@ -8,7 +8,7 @@ mod ends;
 use std::rc::Rc;
 
 use coordinator::share_state::{StoredShareState, TopicPartition};
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{LeaderEpoch, PartitionId, TopicId};
 use futures_util::{StreamExt, stream};
 use lean::{SortedMap, SortedSet};
 use net_broker::coordinator::features::GroupFeature;
@@ -136,10 +136,24 @@ async fn read_states(cx: &Cx, image: &Image, group: &str, topics: &[Topic<'_>]) 
     };
     let known: SortedSet<_> = all.filter(exists).collect();
     let parts = known.iter().copied().collect();
+    let states = share_state::summaries(&cx.core.coordinator, group, parts).await;
     known
         .into_iter()
-        .zip(share_state::summaries(&cx.core.coordinator, group, parts).await)
+        .zip(states)
+        .map(|(at, it)| (at, it.map(|it| within_cut(image, at, it))))
         .collect()
+}
+
+/// The state as the partition's leader will load it, if a mirror has set aside records that the group has finished.
+fn within_cut(image: &Image, at: TopicPartition, state: StoredShareState) -> StoredShareState {
+    let is_of_leader = state.leader_epoch > 0 || state.is_moved;
+    let cut = image.mirror_cut(TopicId(at.topic), PartitionId(at.partition));
+    match cut.filter(|_| is_of_leader).and_then(|it| it.end_of(LeaderEpoch(state.leader_epoch))) {
+        Some(end) if end.0 < state.start_offset => {
+            StoredShareState { start_offset: end.0, delivery_complete_count: 0, ..state }
+        }
+        _ => state,
+    }
 }
 
 /// Whether the state says how many records are finished.

@@ -40,7 +40,11 @@ impl Owner {
             let log = self.log().map_err(Failure::bare)?;
             (log.topic().to_owned(), self.lost_from(&log, epoch, reached).map_err(Failure::bare)?)
         };
-        let Some(offset) = lost_from else { return Ok(None) };
+        // In a mirror's copy the epochs' ends do not show what was set aside.
+        let cut = self.core.with_image(|it| it.mirror_cut(self.key.topic, self.key.partition));
+        let cut = cut.zip(epoch).and_then(|(cut, epoch)| cut.end_of(epoch));
+        let cut = cut.map(|it| it.0).filter(|it| *it < reached);
+        let Some(offset) = lost_from.into_iter().chain(cut).min() else { return Ok(None) };
         let (initial, kept) = below(&stored, offset);
         only(share_state::initialize(coordinator, &self.group, vec![(of, initial)]).await)?;
         logging::warn!(

@@ -75,6 +75,8 @@ pub struct CopyGroup {
     pub mirror: String,
     /// Boxed, or every message between cores would be as large as this call.
     pub group: Box<CopiedGroup>,
+    /// The request's `drilled_topics`.
+    pub drilled: std::sync::Arc<lean::SortedSet<wire::primitives::Uuid>>,
 }
 
 /// CopyGroups: requests the source's offsets up to which mirrored partitions with these ends lack nothing.

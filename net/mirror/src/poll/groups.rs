@@ -116,6 +116,7 @@ impl Groups<'_> {
         };
         let (poller, mut ready) = (self.poller, ready.iter().peekable());
         let mut pace = poller.core.rt.pace();
+        let drilled: Vec<_> = self.copies.drilled().iter().map(|it| it.0).collect();
         while ready.peek().is_some() && !poller.is_over() {
             let mut by_broker: SortedMap<Option<BrokerId>, (Vec<CopiedGroup>, Vec<Attempt>)> =
                 SortedMap::new();
@@ -127,7 +128,13 @@ impl Groups<'_> {
                     continue;
                 };
                 let offsets = offsets.into_iter().map(copied_offset).collect();
-                let group = CopiedGroup { group_id: id.to_string(), kind: attempt.kind(), offsets };
+                let is_whole = attempt.is_whole && !drilled.is_empty();
+                let group = CopiedGroup {
+                    group_id: id.to_string(),
+                    kind: attempt.kind(),
+                    offsets,
+                    is_whole,
+                };
                 size += GROUP_SIZE
                     + group.offsets.iter().map(|it| 1 + it.metadata.len() / 64).sum::<usize>();
                 pace.visit(1 + group.offsets.len()).await;
@@ -136,7 +143,8 @@ impl Groups<'_> {
                 attempts.push(attempt);
             }
             let requests = by_broker.into_iter().map(async |(broker, (groups, attempts))| {
-                let request = CopyGroupsRequest { groups, ..Default::default() };
+                let drilled_topics = drilled.clone();
+                let request = CopyGroupsRequest { groups, drilled_topics, ..Default::default() };
                 match broker {
                     Some(broker) => (attempts, poller.send(broker, request).await),
                     None => (attempts, Err(Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE))),

@@ -23,7 +23,7 @@ pub(super) struct Scope {
     pub(super) followed: SortedMap<TopicId, OwnTopic>,
     /// The topics that have failed because their logs diverge. That may be the first sign of a recreated topic.
     pub(super) diverged: SortedMap<TopicId, OwnTopic>,
-    /// Changes with every cut of one of the mirror's partitions.
+    /// Changes with every cut of one of the mirror's partitions, and when a topic is copied again after a drill.
     pub(super) cuts: i64,
 }
 
@@ -66,6 +66,7 @@ impl Poller {
                     image.mirror_cut(topic.id, partition).map_or(0, |it| 1 + i64::from(it.epoch.0));
                 pace.visit(1).await;
             }
+            cuts += entry.past_drill_ms().map_or(0, |it| it.end % i64::from(i32::MAX));
             if is_followed(entry.state) {
                 followed.insert(topic.id, OwnTopic { topic: Arc::clone(topic), entry });
             } else if entry.state == TopicState::Failed(MirrorFailure::Diverged) {

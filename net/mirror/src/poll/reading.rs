@@ -86,6 +86,11 @@ pub(super) async fn read(
             Some(Listed::Readable(listed)) => {
                 reader.topics.insert(&own.topic.name, (own.topic.id, listed));
                 reader.names.insert(listed.id.0, &own.topic.name);
+                reader
+                    .reading
+                    .get_mut()
+                    .drilled
+                    .extend(own.entry.past_drill_ms().map(|_| own.topic.id));
             }
             Some(Listed::Denied) => {}
             _ => knows_all_topics = false,
@@ -337,7 +342,13 @@ impl Reader<'_> {
                 // Running members need a group of their type, even before their first commit.
                 None if offsets.is_empty()
                     && (kind == kind::CLASSIC || !has_members)
-                    && !unstable.contains(&id) => {}
+                    && !unstable.contains(&id) =>
+                {
+                    let reading = &mut self.reading.borrow_mut();
+                    if kind != kind::SHARE && !reading.drilled.is_empty() {
+                        self.copies.read(reading, id, SourceGroup::default(), true);
+                    }
+                }
                 None => {
                     let (group, reading) =
                         (SourceGroup { kind, offsets }, &mut self.reading.borrow_mut());

@@ -27,6 +27,8 @@ wire! {
         partitions: Vec<CopiedPartition>,
         /// Requests their log end offsets instead.
         wants_log_ends: bool,
+        /// The topics that have had a drill, and for which the groups' offsets were read from the source.
+        drilled_topics: Vec<Uuid> [0.., tag 0],
     }
 
     /// A group of the source.
@@ -35,6 +37,9 @@ wire! {
         /// One of [`kind`].
         kind: i8,
         offsets: Vec<CopiedOffset>,
+        /// With these and the earlier ones, all its offsets are copied. So those in `drilled_topics` that are still
+        /// from the drill have no counterpart in the source, and are deleted.
+        is_whole: bool [0.., tag 0],
     }
 
     /// An offset that a group has committed in the source.

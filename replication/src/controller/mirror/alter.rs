@@ -1,6 +1,7 @@
 //! AlterMirror: the operator's actions. Each is applied completely or not at all, and repeating it changes nothing.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use engine::ids::TopicId;
 use lean::{Sort as _, SortedMap};
@@ -201,6 +202,7 @@ impl Controller {
                 state: TopicState::Frozen,
                 source_topic_id,
                 source_cluster_id: mirror.source_cluster_id.clone(),
+                drill_ms: 0..0,
             };
             plan.topics.insert(id, entry);
         }
@@ -251,6 +253,8 @@ impl Controller {
                 }
                 (action, now) => {
                     let next = next_state(action, now);
+                    let drill_ms = drill_after(&entry, next, request.now_ms);
+                    let entry = MirroredTopic { drill_ms, ..entry };
                     plan.topics.extend(next.map(|next| (id, in_state(entry, &mirror, next))));
                 }
             }
@@ -305,6 +309,18 @@ fn next_state(action: i8, state: TopicState) -> Option<TopicState> {
         (action::STOP, Frozen) => Some(Stopped),
         (action::STOP, LogAlignment | Mirroring | Paused | Failed(_)) => Some(Stopping),
         _ => None,
+    }
+}
+
+/// The time of a topic's drill when it enters the state `next`.
+fn drill_after(entry: &MirroredTopic, next: Option<TopicState>, now_ms: i64) -> Range<i64> {
+    use TopicState::{Failed, LogAlignment, Stopped, Stopping};
+    match (entry.state, next, entry.drill_ms.start) {
+        // The last drill is not undone yet, so this one continues it.
+        (LogAlignment | Failed(_), Some(Stopping), began_ms @ 1..) => began_ms..0,
+        (_, Some(Stopping), _) => now_ms..0,
+        (Stopped, Some(LogAlignment), began_ms @ 1..) => began_ms..now_ms,
+        _ => entry.drill_ms.clone(),
     }
 }
 

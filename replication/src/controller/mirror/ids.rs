@@ -8,16 +8,41 @@
 //! - The source has copied the topic from this cluster. Its leader epochs are then above [`EPOCH_DISTANCE`].
 //! - This cluster was restored, or has adopted logs. It then keeps no source's id at all.
 
+use std::ops::Range;
+
 use engine::ids::TopicId;
 use lean::SortedSet;
-use wire::mirror::SourceTopic;
+use wire::mirror::{SkippedProducerIds, SourceTopic};
 use wire::record::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use crate::controller::notes::{Note, SET};
 use crate::controller::restore::Restore;
 use crate::controller::{Controller, OperationContext, tier};
-use crate::image::directory;
-use crate::mirror::{EPOCH_DISTANCE, MirroredTopic, TopicState, entries};
+use crate::image::{Image, directory};
+use crate::mirror::{EPOCH_DISTANCE, MirroredTopic, OwnProducerIds, TopicState, entries};
+
+impl Image {
+    /// The producer ids that this cluster never issues, if it has got producers from one other cluster only.
+    #[must_use]
+    pub fn skipped_producer_ids(&self) -> Option<SkippedProducerIds> {
+        let peer = self.only_producer_source()?;
+        // Lost metadata may have had other ids, and other mirrors.
+        let is_whole = Restore::of(self).is_none()
+            && Note::Recoveries.value(self).is_none_or(|count| count == "0");
+        let OwnProducerIds { old_end, start, .. } = self.own_producer_ids();
+        is_whole.then_some(SkippedProducerIds { start: old_end, end: start, peer })
+    }
+
+    /// The producer ids that stand for this cluster's own producers in the topics of a mirror, although they are
+    /// low. With a third cluster on either side, any low id may be one of its producers.
+    #[must_use]
+    pub fn unshared_producer_ids(&self, mirror: &str) -> Range<i64> {
+        let peer = self.skipped_producer_ids().map(|it| it.peer);
+        let mirror =
+            self.mirror(mirror).filter(|it| peer.is_some() && it.source_cluster_id == peer);
+        mirror.map_or(0..0, |it| it.skipped_by_source)
+    }
+}
 
 impl Controller {
     /// Moves the next producer id to a random high range, unless an earlier mirror has done so. Both clusters
@@ -95,6 +120,7 @@ pub(in crate::controller) fn formerly_mirrored(id: TopicId) -> MetadataRecord {
         state: TopicState::Stopped,
         source_topic_id: TopicId(wire::primitives::Uuid::ZERO),
         source_cluster_id: None,
+        drill_ms: 0..0,
     };
     entries::topic_record(id, &entry)
 }

@@ -28,6 +28,7 @@ impl Controller {
             state: TopicState::Frozen,
             source_topic_id: TopicId(Uuid::ZERO),
             source_cluster_id: None,
+            drill_ms: 0..0,
         };
         let mut records = Vec::new();
         match self.image.mirrored_topic(id) {

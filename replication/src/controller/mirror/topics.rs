@@ -97,6 +97,7 @@ impl Controller {
             state: TopicState::Mirroring,
             source_topic_id,
             source_cluster_id: it.mirror.source_cluster_id.clone(),
+            drill_ms: 0..0,
         };
         records.push(entries::topic_record(id, &entry));
         it.created.insert(id);

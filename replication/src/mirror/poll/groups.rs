@@ -11,11 +11,14 @@
 //! does not count as complete.
 //!
 //! The source's offset always wins. So a group that may have changed here is *doubted*, and is sent again whole.
+//! Where the source's group has no offset, one from a drill is deleted. So after a drill a reading also has the
+//! *bare* groups, which have neither offsets in mirrored topics nor a type to copy.
 
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::TopicId;
 use engine::rt::Instant;
 use lean::{SortedMap, SortedSet};
 
@@ -28,6 +31,13 @@ pub struct SourceGroup {
     pub kind: i8,
     /// By the partition in this cluster.
     pub offsets: SortedMap<PartitionKey, SourceOffset>,
+}
+
+impl SourceGroup {
+    /// The default type is the classic one, which a copy need not create.
+    fn is_bare(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// An offset that a group has committed in the source, or a share group's start offset.
@@ -82,6 +92,8 @@ pub struct Reading {
     at: Instant,
     /// Whether every group was read.
     pub is_complete: bool,
+    /// The topics that have had a drill, and whose offsets it reads.
+    pub drilled: Vec<TopicId>,
     /// The groups to send, each with whether it differs from its copy.
     due: SortedMap<Rc<str>, (Rc<SourceGroup>, bool)>,
     listed: SortedSet<Rc<str>>,
@@ -103,6 +115,8 @@ pub struct Attempt {
     pub id: Rc<str>,
     /// Whether an offset was left out, because it is beyond the end of the source's partition.
     pub is_beyond_end: bool,
+    /// Whether no offset was left out for any reason.
+    pub is_whole: bool,
     group: Rc<SourceGroup>,
 }
 
@@ -138,8 +152,20 @@ impl Reading {
     pub fn new(at: Instant) -> Self {
         let (due, listed, unstable, marks, unreached, unmarked, is_ready, ends) =
             Default::default();
-        let is_complete = true;
-        Self { at, is_complete, due, listed, unstable, marks, unreached, unmarked, is_ready, ends }
+        let (is_complete, drilled) = (true, Vec::new());
+        Self {
+            at,
+            is_complete,
+            drilled,
+            due,
+            listed,
+            unstable,
+            marks,
+            unreached,
+            unmarked,
+            is_ready,
+            ends,
+        }
     }
 
     /// Whether anything is to be sent, so that the marks are needed.
@@ -197,8 +223,8 @@ impl GroupCopies {
         reading.listed.insert(Rc::clone(&id));
         let copied = self.copied.get(&id).filter(|it| *it.group == group);
         // An empty group without offsets expires at the coordinator's next check.
-        let resend_after =
-            if group.offsets.is_empty() { RESEND_BARE_AFTER } else { self.resend_after };
+        let expires = group.offsets.is_empty() && !group.is_bare();
+        let resend_after = if expires { RESEND_EMPTY_AFTER } else { self.resend_after };
         let is_fresh = copied.is_some_and(|it| it.is_fresh(reading.at, resend_after));
         reading.unstable += usize::from(!is_stable);
         // An older reading may change the copy before this one is committed.
@@ -213,9 +239,9 @@ impl GroupCopies {
         let listed = std::mem::take(&mut reading.listed);
         if reading.is_complete {
             // A group that moves to another coordinator may be in no broker's list, without any error.
-            let before = self.copied.len();
+            let before = self.copied();
             self.copied.retain(|id, _| listed.contains(id));
-            reading.is_complete = self.copied.len() == before;
+            reading.is_complete = self.copied() == before;
             self.occupied.retain(|id| listed.contains(id));
         }
         self.also_waiting = reading.unstable;
@@ -316,6 +342,12 @@ impl GroupCopies {
         self.pending.first().is_some_and(|it| it.is_ready)
     }
 
+    /// [`Reading::drilled`] of the reading that [`Self::ready`] has found.
+    #[must_use]
+    pub fn drilled(&self) -> &[TopicId] {
+        self.pending.first().map_or(&[][..], |it| it.drilled.as_slice())
+    }
+
     /// The offsets to send for one of the [`Self::ready`] groups. They are only those that have changed, unless the
     /// group is due to be sent again. `epoch_of` gives the leader epoch of a partition that is being mirrored.
     #[must_use]
@@ -354,7 +386,10 @@ impl GroupCopies {
         if !left_out.is_empty() {
             Rc::make_mut(&mut group).offsets.retain(|key, _| !left_out.contains(key));
         }
-        Some((offsets, Attempt { id: Rc::clone(id), is_beyond_end, group }))
+        Some((
+            offsets,
+            Attempt { id: Rc::clone(id), is_beyond_end, is_whole: left_out.is_empty(), group },
+        ))
     }
 
     /// How far a partition can be read here, if a ready reading does not wait for its mark. Long transactions that
@@ -424,7 +459,7 @@ impl GroupCopies {
     /// The number of groups that are copied.
     #[must_use]
     pub fn copied(&self) -> usize {
-        self.copied.len()
+        self.copied.values().filter(|it| !it.group.is_bare()).count()
     }
 
     /// The number of groups whose newest offsets are not committed here yet.
@@ -446,4 +481,4 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Keeps the offsets from expiring. The coordinator writes only what differs or is about to expire.
 const RESEND_AFTER: Duration = Duration::from_secs(300);
-const RESEND_BARE_AFTER: Duration = Duration::from_secs(30);
+const RESEND_EMPTY_AFTER: Duration = Duration::from_secs(30);

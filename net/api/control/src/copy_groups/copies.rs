@@ -59,6 +59,9 @@ pub(super) fn copy(
             }
             rest = later;
         }
+        if call.group.is_whole && !is_share && !call.drilled.is_empty() {
+            copying.undo_drill().await?;
+        }
         typed
     })
 }
@@ -97,6 +100,17 @@ impl Copying<'_> {
         self.run(&mut |shard, now, ticket| shard.copy_offsets(now, ticket, group, &offsets)).await
     }
 
+    async fn undo_drill(&self) -> Result<(), Failure> {
+        self.checked(&[])?;
+        let (image, CopyGroup { mirror, group, drilled, .. }) = (self.core.image(), self.call);
+        let drill_of = |topic: &str| {
+            let id =
+                image.topics().named(topic).map(|it| it.id).filter(|id| drilled.contains(&id.0))?;
+            image.mirrored_topic(id).filter(|it| it.mirror == *mirror)?.past_drill_ms()
+        };
+        self.run(&mut |shard, _, ticket| shard.undo_drill(ticket, &group.group_id, &drill_of)).await
+    }
+
     async fn start_offsets(&self, offsets: &[msg::CopiedOffset]) -> Result<(), Failure> {
         let group = &self.call.group.group_id;
         let parts =
@@ -104,7 +118,9 @@ impl Copying<'_> {
         let states = share_state::summaries(self.core, group, parts.collect()).await;
         let mut changes = Vec::new();
         for (new, old) in self.checked(offsets)?.into_iter().zip(states) {
-            if new.offset != old?.start_offset {
+            let old = old?;
+            // A leader here may have stored acknowledgements above the start offset, as in a drill.
+            if new.offset != old.start_offset || old.leader_epoch > 0 {
                 changes.push((new.topic.to_string(), new.partition, new.offset));
             }
         }

@@ -21,6 +21,7 @@ use wire::msg::streams_group_heartbeat::{
 use super::*;
 use crate::tests::deposed::epoch_end;
 use crate::tests::groups::{commit_all, committed, find_coordinator};
+use crate::tests::share_partitions::member::{ACCEPT, Member};
 use crate::tests::transactions::{end, init, write};
 
 impl Sites {
@@ -99,19 +100,51 @@ impl Sites {
     }
 
     fn set_share_start(&self, start_offset: i64) {
+        assert_eq!(self.try_share_start(SOURCE, start_offset), Some(0));
+    }
+
+    fn try_share_start(&self, node: NodeId, start_offset: i64) -> Option<i16> {
         let partitions =
             vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }]
                 .into();
         let topics =
             vec![AlterShareGroupOffsetsRequestTopic { topic_name: "t", partitions }].into();
         let request = AlterShareGroupOffsetsRequest { group_id: "queue", topics };
-        let code = self.on(SOURCE, async move |mut it| {
+        self.on(node, async move |mut it| {
             it.call(ApiKey::AlterShareGroupOffsets, 0, &request, |cur| {
                 AlterShareGroupOffsetsResponse::decode(cur, 0).expect("valid").error_code
             })
             .await
-        });
-        assert_eq!(code, Some(0));
+        })
+    }
+
+    /// Has a member of `queue` accept what one fetch gets in the copy. Returns the first and the last offset.
+    fn accept_shared(&self) -> Option<(i64, i64)> {
+        COPY.iter().find_map(|node| {
+            let (rt, addr) = (self.world.client_rt(), SocketAddr::new(self.world.ip(*node), 9092));
+            self.run(async move {
+                let mut member = Member::connect(&rt, addr, "a", 1).await;
+                member.group = "queue";
+                let held = member.fetch(&[]).await.held;
+                let (first, last) = (held.first()?.1, held.last()?.2);
+                assert_eq!(member.acknowledge(&[(0, first, last, ACCEPT)]).await, ErrorCode::NONE);
+                Some((first, last))
+            })
+        })
+    }
+
+    /// Ends a drill that has written to the first partition of `t`, and sets those records aside.
+    fn end_drill(&self, offset: i64) {
+        self.alter(COPY[0], AlterMirrorRequest { action: action::START, ..Default::default() });
+        self.until(true, || self.topic(COPY[0], "t").is_some_and(|it| it.failure >= 0));
+        self.until(Some(offset), || self.led(COPY).map(|it| it.diverges_at));
+        let topic_id = self.topic(COPY[0], "t").expect("a copy").topic_id;
+        let leader_epoch = self.led(COPY).expect("a leader").leader_epoch;
+        let cuts = vec![RequestedCut { topic_id, partition: 0, offset, leader_epoch }];
+        self.alter(
+            COPY[0],
+            AlterMirrorRequest { action: action::RECOVER, cuts, ..Default::default() },
+        );
     }
 
     fn share_start(&self) -> Option<i64> {
@@ -160,7 +193,8 @@ impl Sites {
             let current_leader_epoch = led.leader_epoch;
             let offsets =
                 vec![CopiedOffset { topic_id, current_leader_epoch, offset, ..Default::default() }];
-            let groups = vec![CopiedGroup { group_id: "plain".to_owned(), kind: 0, offsets }];
+            let groups =
+                vec![CopiedGroup { group_id: "plain".to_owned(), offsets, ..Default::default() }];
             let request = CopyGroupsRequest {
                 broker_id,
                 mirror: "m".to_owned(),
@@ -330,4 +364,53 @@ fn a_consumer_that_has_read_a_drills_records_learns_of_the_cut() {
     sites.fail_over();
     sites.write(COPY, 1);
     assert_eq!(epochs.map(end_of), [2, 8, 8, 8].map(Some));
+}
+
+#[test]
+fn a_drill_leaves_no_offset_where_the_sources_group_has_none() {
+    let sites = Sites::start(13, &[], &[]);
+    sites.write(&[SOURCE], 2);
+    sites.commit(SOURCE, "plain", 1);
+    // These two groups have members in the source, which have not committed yet.
+    assert_eq!(sites.beat(&[SOURCE], 0), ErrorCode::NONE);
+    sites.join_streams();
+    sites.create_mirror(COPY[0], SOURCE, &[]);
+    sites.until((1, 3), || (sites.offset(COPY, "plain"), sites.poll().groups));
+    let commit = |group, offset| {
+        sites.commit(sites.at_coordinator(COPY, group).expect("a coordinator").0, group, offset);
+    };
+    commit("app", 1);
+    sites.world.run_for(SECOND);
+    sites.fail_over();
+    sites.write(COPY, 3);
+    ["plain", "modern", "reader"].into_iter().for_each(|it| commit(it, 5));
+    // The source keeps only an empty group.
+    assert_eq!(sites.beat(&[SOURCE], -1), ErrorCode::NONE);
+    sites.world.run_for(SECOND);
+    sites.end_drill(2);
+    let offsets = || ["plain", "modern", "app", "reader"].map(|it| sites.offset(COPY, it));
+    sites.until(([1, -1, 1, 2], 2), || (offsets(), sites.poll().groups));
+    commit("modern", 2);
+    sites.world.run_for(2 * SECOND);
+    assert_eq!((offsets(), sites.problems()), ([1, 2, 1, 2], vec![]));
+}
+
+#[test]
+fn a_share_group_that_the_source_lacks_goes_back_to_the_cut() {
+    let sites = Sites::start(14, &["log.retention.ms=-1"], &[]);
+    sites.write(&[SOURCE], 2);
+    sites.commit(SOURCE, "plain", 1);
+    sites.create_mirror(COPY[0], SOURCE, &[]);
+    sites.until(1, || sites.offset(COPY, "plain"));
+    sites.fail_over();
+    sites.write(COPY, 3);
+    sites.until(true, || COPY.iter().any(|it| sites.try_share_start(*it, 0) == Some(0)));
+    sites.until(Some((0, 4)), || sites.accept_shared());
+    sites.until(Some(5), || sites.share_start());
+    sites.write(&[SOURCE], 6);
+    sites.end_drill(2);
+    sites.until(Some(8), || sites.led(COPY).map(|it| it.high_watermark));
+    assert_eq!(sites.share_start(), Some(2));
+    sites.until(Some((2, 7)), || sites.accept_shared());
+    sites.until(Some(8), || sites.share_start());
 }

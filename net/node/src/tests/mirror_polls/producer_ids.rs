@@ -3,11 +3,22 @@
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::ids::{ProducerEpoch, ProducerId};
+use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::*;
-use crate::tests::transactions::{init, produce};
+use crate::tests::transactions::produce;
 
 impl Sites {
+    fn new_producer_id(&self, node: NodeId) -> Option<i64> {
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        self.on(node, async move |mut it| {
+            it.call(ApiKey::InitProducerId, 5, &request, |cur| {
+                InitProducerIdResponse::decode(cur, 5).expect("valid").producer_id
+            })
+            .await
+        })
+    }
+
     /// Sends the first batch of the producer with the id 0 to the first partition of `t`.
     fn send_first_batch(&self, nodes: &[NodeId]) {
         let send = |node: &NodeId| {
@@ -29,10 +40,9 @@ impl Sites {
 fn a_producer_is_forgotten_only_if_both_clusters_have_issued_its_id() {
     // The second end has the record that clears the producers, and the batch of the other producer.
     for (issuers, end) in [(&[SOURCE][..], 2), (&[SOURCE, COPY[0]][..], 4)] {
-        let sites = Sites::start(12, &["transaction.state.log.replication.factor=1"], &[]);
+        let sites = Sites::start(12, &[], &[]);
         for node in issuers {
-            let init_at = |mut it: Client| async move { init(&mut it, "x").await.id };
-            assert_eq!(sites.on(*node, init_at), 0);
+            sites.until(Some(0), || sites.new_producer_id(*node));
         }
         sites.write(&[SOURCE], 1);
         sites.create_mirror(COPY[0], SOURCE, &[]);

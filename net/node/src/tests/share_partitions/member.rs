@@ -28,19 +28,19 @@ use wire::primitives::Uuid;
 
 use crate::testing::Client;
 
-pub(super) const ACCEPT: u8 = 1;
+pub(in crate::tests) const ACCEPT: u8 = 1;
 pub(super) const RELEASE: u8 = 2;
 pub(super) const REJECT: u8 = 3;
 pub(super) const RENEW: u8 = 4;
 
 /// A partition, the first and the last offset, and an acknowledge type.
-pub(super) type Ack = (i32, i64, i64, u8);
+pub(in crate::tests) type Ack = (i32, i64, i64, u8);
 /// A partition, the first and the last offset, and the delivery count.
-pub(super) type Held = (i32, i64, i64, i16);
+pub(in crate::tests) type Held = (i32, i64, i64, i16);
 
-pub(super) struct Member {
+pub(in crate::tests) struct Member {
     pub(super) client: Client,
-    pub(super) group: &'static str,
+    pub(in crate::tests) group: &'static str,
     pub(super) id: String,
     pub(super) topic: Uuid,
     pub(super) partitions: Vec<i32>,
@@ -54,9 +54,9 @@ pub(super) struct Member {
 
 /// What a ShareFetch has returned.
 #[derive(Debug, Default)]
-pub(super) struct Fetched {
+pub(in crate::tests) struct Fetched {
     pub(super) code: i16,
-    pub(super) held: Vec<Held>,
+    pub(in crate::tests) held: Vec<Held>,
     /// The base offsets of the batches.
     pub(super) batches: Vec<i64>,
     pub(super) errors: Vec<ErrorCode>,
@@ -67,7 +67,12 @@ pub(super) struct Fetched {
 }
 
 impl Member {
-    pub(super) async fn connect(rt: &Rt, addr: SocketAddr, id: &str, partitions: i32) -> Self {
+    pub(in crate::tests) async fn connect(
+        rt: &Rt,
+        addr: SocketAddr,
+        id: &str,
+        partitions: i32,
+    ) -> Self {
         let mut client = Client::connect(rt, addr).await;
         let limits = ShareFetchRequest {
             max_wait_ms: 500,
@@ -90,7 +95,7 @@ impl Member {
     }
 
     /// Fetches with these acknowledgements.
-    pub(super) async fn fetch(&mut self, acks: &[Ack]) -> Fetched {
+    pub(in crate::tests) async fn fetch(&mut self, acks: &[Ack]) -> Fetched {
         let added = self.partitions.iter().filter(|_| self.epoch == 0);
         let added =
             added.map(|index| FetchPartition { partition_index: *index, ..Default::default() });
@@ -132,7 +137,7 @@ impl Member {
     }
 
     /// Sends ShareAcknowledge, and returns the first error.
-    pub(super) async fn acknowledge(&mut self, acks: &[Ack]) -> ErrorCode {
+    pub(in crate::tests) async fn acknowledge(&mut self, acks: &[Ack]) -> ErrorCode {
         let partitions = acks.iter().map(|(index, first_offset, last_offset, kind)| {
             let batch = share_acknowledge::AcknowledgementBatch {
                 first_offset: *first_offset,

@@ -4,7 +4,7 @@ mod dead_letters;
 mod deliveries;
 mod faults;
 mod late_writes;
-mod member;
+pub(super) mod member;
 mod offsets;
 mod sessions;
 mod truncations;
