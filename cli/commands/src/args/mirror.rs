@@ -227,6 +227,10 @@ pub struct SwitchArgs {
     /// Abort the source's transactions that are still open this long after its topics became read-only.
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = units::seconds::<u32>)]
     pub abort_transactions_after: u32,
+    /// Go on although the source then deletes unexpired old records that this cluster lacks. The preview
+    /// lists them.
+    #[arg(long, conflicts_with_all = ["undo", "one_way"])]
+    pub delete_old_records: bool,
     #[command(flatten)]
     pub source: MirrorSource,
 }
@@ -240,6 +244,10 @@ pub struct FailbackArgs {
     /// their file NAME.properties, and this command needs --source-config.
     #[arg(long, value_name = "HOST:PORT")]
     pub from: Option<String>,
+    /// Go on although this cluster then deletes unexpired old records that the new primary lacks. The
+    /// preview lists them.
+    #[arg(long)]
+    pub delete_old_records: bool,
     #[command(flatten)]
     pub execution: MirrorExecution,
     #[command(flatten)]

@@ -28,6 +28,13 @@ fn a_source_that_cannot_be_copied_shows_its_cause() {
     fails(&copy, &format!("mirror create down --from {closed}"), &[&closed, "keeps trying"]);
     fails(&copy, &format!("mirror create own --from {}", copy.address()), &["this cluster"]);
     fails(&copy, "mirror create bare", &["bare.properties"]);
+    for (line, warning) in [
+        ("mirror recover down --execute --timeout 0", "odradek mirror describe down -b "),
+        ("mirror alter down --set acls.include=.*", "this cluster has no authorizer"),
+    ] {
+        let finished = at(&copy, line, "");
+        assert!(finished.status.success() && finished.err.contains(warning), "{}", finished.err);
+    }
     for name in ["down", "own", "bare"] {
         succeeds(&copy, &format!("mirror delete {name}"), &["Deleted"]);
     }

@@ -103,7 +103,12 @@ fn a_second_site_takes_over_and_leads_back() {
     succeeds(
         &east,
         &failback,
-        &["7 to 10", "Would be set aside: 4 records", "Nothing was changed"],
+        &[
+            "7 to 10",
+            "Would be set aside: 4 records",
+            "would be aborted: shop",
+            "Nothing was changed",
+        ],
     );
     fails(&east, &failback.replace(" east ", " eats "), &["run odradek mirror failback east"]);
     let done = ["Set aside: 4 records", "Aborted the open transaction of shop", "now copies"];
@@ -199,10 +204,15 @@ fn a_switch_deletes_no_record_that_only_the_source_has() {
     };
     succeeds(&west, "mirror stop east --execute", &["Stopped"]);
     delete_first(&west);
+    let failback = format!("mirror failback east --from {} --execute", west.address());
+    fails(&east, &failback, &["0 to 0", "would delete records of orders-0"]);
     succeeds(&west, "mirror start east --execute", &["Started"]);
     for switch in ["mirror switch east", "mirror switch east --execute"] {
         fails(&west, switch, &["0 to 0", "would delete records of orders-0"]);
     }
+    succeeds(&east, "topic alter orders --config retention.bytes=1000000", &[]);
+    fails(&west, "mirror switch east --execute", &["add --delete-old-records"]);
+    succeeds(&west, "mirror switch east --delete-old-records", &["0 to 0", "Nothing was changed"]);
     assert_eq!(committed(&east, "orders").expect_success(), "a\nb\nc\n");
     delete_first(&east);
     succeeds(&west, "mirror switch east --execute", &["Switched"]);

@@ -10,12 +10,12 @@ use operations::mirrors::failback::{self, DIVERGED, Shown};
 use operations::mirrors::step::{Step, await_copying, await_offsets, holds, request};
 use operations::mirrors::{MirrorSummary, TopicSummary};
 use operations::words::{printable, some};
-use replication::mirror::{TopicState, key};
+use replication::mirror::{MirrorState, TopicState, key};
 use wire::msg::alter_mirror::{AlterMirrorRequest, action};
 
 use super::drive::{Clusters, End, connect_source, elapsed_ms};
 use super::preview;
-use crate::args::{MirrorChange, MirrorSource};
+use crate::args::{MirrorChange, MirrorName, MirrorSource};
 
 pub(super) fn start(args: &MirrorChange, source: &MirrorSource) -> Result<()> {
     let (name, only) = (&args.scope.mirror.name, &args.scope.topics);
@@ -39,7 +39,9 @@ pub(super) fn start(args: &MirrorChange, source: &MirrorSource) -> Result<()> {
             some(&idle)
         );
         let compared = source.and_then(|mut it| compare(&mut clusters.here, &mut it, &idle));
-        compared.iter().for_each(preview::print_expired);
+        if let Ok(compared) = &compared {
+            preview::print_expired(compared);
+        }
         match compared.map(|it| preview::tails(&it)) {
             Ok(own) if own.is_empty() => println!("The source has all their records."),
             Ok(own) => println!(
@@ -67,9 +69,8 @@ pub(super) fn start(args: &MirrorChange, source: &MirrorSource) -> Result<()> {
     };
     let end = clusters.drive(args.execution.timeout, &mut next, &mut |_, _| ())?;
     end.or_fail(args.execution.timeout, GOES_ON)?;
-    if !idle.is_empty() {
-        await_groups(&mut clusters, name, args.execution.timeout)?;
-    }
+    // An interrupted run may have ended before this wait.
+    await_groups(&mut clusters, &args.scope.mirror, args.execution.timeout)?;
     println!("Started mirror {name}.");
     Ok(())
 }
@@ -114,10 +115,9 @@ pub(super) fn recover(args: &MirrorChange) -> Result<()> {
     let shown: Shown = tails.iter().map(|it| (it.at.clone(), it.offsets.clone())).collect();
     if failed.is_empty() {
         println!("Mirror {name} has no failed topic.");
-        // A run that was interrupted may have left topics that are still being compared.
-        if !args.execution.execute
-            || chosen.iter().all(|it| it.state != Some(TopicState::LogAlignment))
-        {
+        // An interrupted run may have left topics that are still being compared, and groups with a drill's offsets.
+        let is_aligning = chosen.iter().any(|it| it.state == Some(TopicState::LogAlignment));
+        if !args.execution.execute || !is_aligning && mirror.state != Some(MirrorState::Running) {
             return Ok(());
         }
     } else {
@@ -163,8 +163,8 @@ pub(super) fn recover(args: &MirrorChange) -> Result<()> {
     };
     let end = clusters.drive(args.execution.timeout, &mut next, &mut |_, _| ())?;
     end.or_fail(args.execution.timeout, GOES_ON)?;
+    await_groups(&mut clusters, &args.scope.mirror, args.execution.timeout)?;
     if !failed.is_empty() {
-        await_groups(&mut clusters, name, args.execution.timeout)?;
         println!("Recovered mirror {name}.");
     }
     Ok(())
@@ -172,8 +172,12 @@ pub(super) fn recover(args: &MirrorChange) -> Result<()> {
 
 /// Waits for a short time until the mirror has copied the groups' offsets again. A group may have committed higher
 /// offsets in this cluster, as in a drill, and would skip records after a failover until they are replaced.
-pub(super) fn await_groups(clusters: &mut Clusters, name: &str, timeout_s: u32) -> Result<()> {
-    let began = Instant::now();
+pub(super) fn await_groups(
+    clusters: &mut Clusters,
+    typed: &MirrorName,
+    timeout_s: u32,
+) -> Result<()> {
+    let (name, began) = (&typed.name, Instant::now());
     let mut next = |clusters: &mut Clusters| {
         let elapsed_ms = elapsed_ms(began);
         Ok(await_offsets(&mirror_site::get(&clusters.here, name)?, elapsed_ms))
@@ -182,7 +186,8 @@ pub(super) fn await_groups(clusters: &mut Clusters, name: &str, timeout_s: u32) 
     if let End::TimedOut(why) = end {
         eprintln!(
             "odradek: {why}. Until then, groups keep the offsets that they have committed here, and would skip \
-             records after a failover. `odradek mirror describe {name}` shows the age of the offsets"
+             records after a failover. `odradek mirror describe {}` shows the age of the offsets",
+            typed.with_cluster()
         );
     }
     Ok(())

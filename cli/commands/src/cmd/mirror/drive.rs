@@ -8,7 +8,9 @@ use client::cause::Cause;
 use client::cluster::Cluster;
 use client::conn::{Access, code_of, password};
 use client::mirror_site;
+use client::transactions::{self, Transaction};
 use operations::mirrors::step::{Side, Step};
+use operations::words::printable;
 use replication::mirror::key;
 use security::client::Options;
 use wire::error_code::ErrorCode;
@@ -118,6 +120,20 @@ pub(super) fn connect_source(
         let verb = if Cause::of(&error) == Cause::Login { "log in to" } else { "reach" };
         error.context(format!("cannot {verb} the source at {servers}"))
     })
+}
+
+/// Aborts those of these transactions that are not ending already. One that is denied keeps no other one open.
+pub(super) fn abort_ongoing(cluster: &mut Cluster, open: &[(String, Transaction)]) -> Result<()> {
+    let mut outcome = Ok(());
+    for (id, _) in open.iter().filter(|(_, it)| it.state == "Ongoing") {
+        match transactions::abort(cluster, id) {
+            Ok(()) => println!("Aborted the open transaction of {}.", printable(id)),
+            Err(error) if Cause::of(&error) == Cause::Denied => outcome = outcome.and(Err(error)),
+            // Each further attempt might wait as long for a broker.
+            Err(error) => return Err(error),
+        }
+    }
+    outcome
 }
 
 pub(super) fn elapsed_ms(since: Instant) -> i64 {

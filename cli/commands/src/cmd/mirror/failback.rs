@@ -10,12 +10,12 @@ use operations::mirrors::MirrorSummary;
 use operations::mirrors::failback::{self, Preview};
 use operations::mirrors::step::{Address, Site, Step};
 use operations::words::{printable, some};
-use replication::mirror::key;
+use replication::mirror::{TopicState, key};
 use wire::msg::alter_mirror::{AlterMirrorRequest, action};
 
 use super::align::{await_groups, print_set_aside};
-use super::drive::{Clusters, connect_source};
-use super::{manage, preview};
+use super::drive::{Clusters, abort_ongoing, connect_source};
+use super::{manage, preview, starts};
 use crate::args::FailbackArgs;
 
 pub(super) fn run(args: &FailbackArgs) -> Result<()> {
@@ -33,19 +33,29 @@ pub(super) fn run(args: &FailbackArgs) -> Result<()> {
     );
     let mut clusters =
         Clusters { source: Some(connect_source(&args.source, recorded, &here)?), here };
-    let mut preview = print_preview(&mut clusters, name, args.execution.execute)?;
+    let mut preview = print_preview(&mut clusters, args)?;
     if preview::is_all(args.execution.execute, "fail back") {
         return Ok(());
     }
+    let mut has_warned = false;
     let mut next = |clusters: &mut Clusters| {
         let (here, source) = sites(clusters, name)?;
         if let Some(mirror) = &here.mirror {
             preview.admit_markers(mirror);
         }
         let step = failback::next(name, &here, &source, &address, &preview.shown);
-        if let (Step::Wait(_), Some(mirror)) = (&step, &here.mirror) {
-            // If that fails, as without the permission, the transactions still end at their timeout.
-            let _ = abort_transactions(&mut clusters.here, mirror);
+        if let (Step::Wait(why), Some(mirror)) = (&step, &here.mirror)
+            && let Err(error) = abort_transactions(&mut clusters.here, mirror)
+        {
+            // That is no reason to give up, because the transactions still end at their timeout.
+            let error = printable(&format!("{error:#}"));
+            if !std::mem::replace(&mut has_warned, true) {
+                eprintln!(
+                    "odradek: cannot abort the open transactions: {error}. The command tries again, and \
+                     otherwise waits for their timeouts"
+                );
+            }
+            return Ok(Step::Wait(format!("{why}, and an abort has failed: {error}")));
         }
         Ok(step)
     };
@@ -61,7 +71,7 @@ pub(super) fn run(args: &FailbackArgs) -> Result<()> {
         args.mirror.with_cluster()
     );
     end.or_fail(args.execution.timeout, &remedy)?;
-    await_groups(&mut clusters, name, args.execution.timeout)?;
+    await_groups(&mut clusters, &args.mirror, args.execution.timeout)?;
     println!(
         "This cluster now copies the new primary. To lead the clients back, run `odradek mirror switch {}`.",
         args.mirror.with_cluster()
@@ -76,13 +86,30 @@ fn abort_transactions(here: &mut Cluster, mirror: &MirrorSummary) -> Result<()> 
     if !partitions.any(|(topic, it)| is_held(&TopicPartition::new(&*topic.name, it.index))) {
         return Ok(());
     }
-    for (id, it) in transactions::open(here, &mut Gaps::default())? {
-        if it.state == "Ongoing" && it.partitions.iter().any(is_held) {
-            transactions::abort(here, &id)?;
-            println!("Aborted the open transaction of {}.", printable(&id));
-        }
+    let mut gaps = Gaps::default();
+    let mut open = transactions::open(here, &mut gaps)?;
+    open.retain(|(_, it)| it.partitions.iter().any(is_held));
+    abort_ongoing(here, &open)?;
+    gaps.finish()
+}
+
+/// Names the transactions that are open in `topics`, which are sorted.
+fn print_transactions(here: &mut Cluster, topics: &[&str], execute: bool) {
+    let mut gaps = Gaps::default();
+    let open = transactions::open(here, &mut gaps);
+    let is_held = |at: &TopicPartition| topics.binary_search(&&*at.topic).is_ok();
+    let held = open
+        .iter()
+        .flatten()
+        .filter(|(_, it)| it.state == "Ongoing" && it.partitions.iter().any(is_held));
+    let (ids, are) =
+        (some(held.map(|(id, _)| printable(id))), preview::mood(execute, "are", "would be"));
+    if !ids.is_empty() {
+        println!("These open transactions {are} aborted: {ids}.");
     }
-    Ok(())
+    if let Err(why) = open.and_then(|_| gaps.finish()) {
+        println!("Open transactions {are} aborted. Not all of them are known, because {why:#}.");
+    }
 }
 
 fn sites(clusters: &mut Clusters, name: &str) -> Result<(Site, Site)> {
@@ -91,7 +118,8 @@ fn sites(clusters: &mut Clusters, name: &str) -> Result<(Site, Site)> {
     Ok((mirror_site::site(here, Some(name))?, mirror_site::site(source, of_source)?))
 }
 
-fn print_preview(clusters: &mut Clusters, name: &str, execute: bool) -> Result<Preview> {
+fn print_preview(clusters: &mut Clusters, args: &FailbackArgs) -> Result<Preview> {
+    let (name, execute) = (&*args.mirror.name, args.execution.execute);
     let (here, source) = sites(clusters, name)?;
     let obstacle = failback::obstacle(name, &here, &source);
     if let Some(why) = obstacle.or_else(|| failback::never_failed_over(&here, &source)) {
@@ -108,7 +136,25 @@ fn print_preview(clusters: &mut Clusters, name: &str, execute: bool) -> Result<P
     );
     let (own, other) = clusters.both()?;
     let compared = compare(own, other, &names)?;
-    preview::print_expired(&compared);
+    let mut oldest = preview::print_expired(&compared);
+    // A topic that an earlier run has started follows the new primary already.
+    let state = |topic: &str| here.mirror.as_ref().and_then(|it| it.topic(topic)?.state);
+    oldest.retain(|at, _| {
+        matches!(
+            state(&at.topic),
+            None | Some(TopicState::Stopping | TopicState::Stopped | TopicState::Frozen)
+        )
+    });
+    if !args.delete_old_records {
+        let kept = some(starts::unexpired(own, oldest)?.keys().map(ToString::to_string));
+        ensure!(
+            kept.is_empty(),
+            "the failback would delete records of {kept} that only this cluster has, and that have not \
+             expired. Save those that you need, for example with `odradek consume`, and then add \
+             --delete-old-records"
+        );
+    }
+    print_transactions(own, &names, execute);
     let mut shown = preview::tails(&compared);
     // A leader also knows the records that are not committed.
     let found = here.mirror.iter().flat_map(|it| failback::tails(it.topics.iter()));

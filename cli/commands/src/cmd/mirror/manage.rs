@@ -4,11 +4,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{mirror_site, units};
+use client::cluster::Cluster;
+use client::conn::code_of;
+use client::{acls, mirror_site, units};
 use operations::mirrors::MirrorSummary;
 use operations::mirrors::step::{Step, hindrance, request, setting};
 use operations::words::{count, printable, some};
 use replication::mirror::{MirrorState, TopicState, key};
+use wire::error_code::ErrorCode;
 use wire::mirror_facts::problem;
 use wire::msg::alter_mirror::{AlterMirrorRequest, MirrorSetting, action};
 
@@ -22,6 +25,7 @@ pub(super) fn create(args: &CreateMirrorArgs) -> Result<ExitCode> {
     let create = AlterMirrorRequest { settings, ..request(name, action::CREATE) };
     mirror_site::alter(&mut clusters.here, &create)?;
     println!("Created mirror {name}.");
+    warn_of_idle_acls(&mut clusters.here, &create.settings);
     if args.timeout == 0 || is_paused {
         return Ok(ExitCode::SUCCESS);
     }
@@ -112,9 +116,28 @@ pub(super) fn alter(args: &AlterMirrorArgs) -> Result<()> {
         "nothing to change; give --from, --topics, --groups, --set or --delete"
     );
     let configure = AlterMirrorRequest { settings, ..request(name, action::CONFIGURE) };
-    mirror_site::alter(&mut args.mirror.bootstrap.connect()?, &configure)?;
+    let mut cluster = args.mirror.bootstrap.connect()?;
+    mirror_site::alter(&mut cluster, &configure)?;
     println!("Altered mirror {name}.");
+    warn_of_idle_acls(&mut cluster, &configure.settings);
     Ok(())
+}
+
+/// It is no failure, because the ACLs may be copied before the authorizer is switched on.
+fn warn_of_idle_acls(cluster: &mut Cluster, settings: &[MirrorSetting]) {
+    let copies_acls = |it: &MirrorSetting| {
+        it.key == key::ACLS_INCLUDE && it.value.as_ref().is_some_and(|it| !it.is_empty())
+    };
+    // The filter keeps the response small.
+    if settings.iter().any(copies_acls)
+        && acls::list(cluster, Some("User:*"))
+            .is_err_and(|it| code_of(&it) == ErrorCode::SECURITY_DISABLED)
+    {
+        eprintln!(
+            "odradek: this cluster has no authorizer, so the copied ACLs have no effect, and every client \
+             may read the copies. Set authorizer.class.name on all its nodes"
+        );
+    }
 }
 
 fn settings(args: &MirrorSettingArgs) -> Result<Vec<MirrorSetting>> {

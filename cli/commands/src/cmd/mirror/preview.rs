@@ -57,8 +57,9 @@ pub(super) fn tails(compared: &SortedMap<TopicPartition, Compared>) -> Shown {
     longer.map(|(at, it)| (at.clone(), it.here.1 - it.only_here()..it.here.1)).collect()
 }
 
-/// Names the records that go because a copy's log start offset follows the source's. No comparison reaches them.
-pub(super) fn print_expired(compared: &SortedMap<TopicPartition, Compared>) {
+/// Names and returns the records that go because a copy's log start offset follows the source's. No comparison
+/// reaches them.
+pub(super) fn print_expired(compared: &SortedMap<TopicPartition, Compared>) -> Shown {
     let below = compared.iter().map(|(at, it)| (at.clone(), it.here.0..it.here.1.min(it.there.0)));
     let below: Shown = below.filter(|it| !it.1.is_empty()).collect();
     if !below.is_empty() {
@@ -68,6 +69,7 @@ pub(super) fn print_expired(compared: &SortedMap<TopicPartition, Compared>) {
         );
         print_offsets(&below);
     }
+    below
 }
 
 /// Prints a table of offsets, and returns their number.

@@ -15,43 +15,49 @@ use operations::words::some;
 use super::drive::Clusters;
 use super::preview;
 
-/// Lists those records, unless they have expired. Returns why the source must not follow this cluster, if the
-/// retention here cannot have deleted them.
+/// Lists those records, unless they have expired. Returns why the source must not follow this cluster, if any is left.
 pub(super) fn check(clusters: &mut Clusters, mirror: &MirrorSummary) -> Result<Option<String>> {
     let (here, source) = clusters.both()?;
-    let mut lacking = below_starts(here, source, mirror)?;
-    let (mut cutoffs, mut wanted) = (SortedMap::new(), SortedMap::new());
-    for at in lacking.keys() {
-        let cutoff = cutoffs.entry(at.topic.clone()).or_insert_with(|| {
-            // A switch needs no right to describe configs.
-            let all = configs::describe(here, &Resource::Topic(at.topic.clone())).ok()?;
-            kept_since(&|key| all.iter().find(|it| it.name == key)?.value.clone(), now_ms())
-        });
-        wanted.extend(cutoff.map(|ms| (at.clone(), ms)));
+    let lacking = below_starts(here, source, mirror)?;
+    let lacking = unexpired(source, lacking)?;
+    if lacking.is_empty() {
+        return Ok(None);
     }
-    let mut unexplained = Vec::new();
-    for (at, found) in offsets::look_up(source, &wanted)? {
-        match (0..lacking[&at].end).contains(&found?.offset) {
-            true => unexplained.push(at.to_string()),
-            false => drop(lacking.remove(&at)),
+    println!(
+        "This cluster has deleted these records, and does not copy them again. A source that copies this \
+         cluster deletes them too:"
+    );
+    preview::print_offsets(&lacking);
+    Ok(Some(format!(
+        "the switch would delete records of {} that only the source has, and that have not expired. To \
+         copy a topic anew, run `odradek mirror stop {} --topic TOPIC --execute` here, and delete the \
+         topic here. To give the records up, add --delete-old-records",
+        some(lacking.keys().map(ToString::to_string)),
+        mirror.name
+    )))
+}
+
+/// Those of the first offsets of a cluster's logs that have a record which its own retention by time still keeps.
+pub(super) fn unexpired(cluster: &mut Cluster, mut oldest: Shown) -> Result<Shown> {
+    let (mut cutoffs, mut wanted) = (SortedMap::new(), SortedMap::new());
+    for at in oldest.keys() {
+        let cutoff = cutoffs.entry(at.topic.clone()).or_insert_with(|| {
+            // The commands need no right to describe configs.
+            let all =
+                configs::describe(cluster, &Resource::Topic(at.topic.clone())).unwrap_or_default();
+            let config = |key: &str| all.iter().find(|it| it.name == key)?.value.clone();
+            kept_since(&config, now_ms())
+        });
+        wanted.insert(at.clone(), *cutoff);
+    }
+    for (at, found) in offsets::look_up(cluster, &wanted)? {
+        // A lookup does not find records without a timestamp.
+        let lowest = if wanted[&at] == 0 { -1 } else { 0 };
+        if !(lowest..oldest[&at].end).contains(&found?.offset) {
+            oldest.remove(&at);
         }
     }
-    if !lacking.is_empty() {
-        println!(
-            "This cluster has deleted these records, and does not copy them again. A source that copies this \
-             cluster deletes them too:"
-        );
-        preview::print_offsets(&lacking);
-    }
-    Ok((!unexplained.is_empty()).then(|| {
-        format!(
-            "the switch would delete records of {} that only the source has, and that have not expired. To \
-             copy a topic anew, run `odradek mirror stop {} --topic TOPIC --execute` here, and delete the \
-             topic here. To give the records up, delete them in the source with `odradek kafka-delete-records`",
-            some(&unexplained),
-            mirror.name
-        )
-    }))
+    Ok(oldest)
 }
 
 /// The offsets from the source's log start offsets to those here. Ours are read first, so that a deletion which the
@@ -66,16 +72,14 @@ fn below_starts(here: &mut Cluster, source: &mut Cluster, mirror: &MirrorSummary
     Ok(below.filter(|it| !it.0.is_empty()).map(|(range, at)| (at, range)).collect())
 }
 
-/// The timestamp from which a topic with these configs keeps all records; `None` if their age does not decide that.
-fn kept_since(config: &dyn Fn(&str) -> Option<String>, now_ms: i64) -> Option<i64> {
-    let number = |key| config(key)?.parse::<i64>().ok();
-    if config("cleanup.policy")?.contains("compact") || number("retention.bytes")? >= 0 {
-        return None;
+/// The timestamp before which the records of a topic with these configs have expired. `retention.bytes` and
+/// compaction do not count, because nothing shows that they, and not a drill, have removed a record.
+fn kept_since(config: &dyn Fn(&str) -> Option<String>, now_ms: i64) -> i64 {
+    let deletes = config("cleanup.policy").is_some_and(|it| it.contains("delete"));
+    match config("retention.ms").and_then(|it| it.parse::<i64>().ok()) {
+        Some(retention_ms @ 0..) if deletes => (now_ms + CLOCKS_DIFFER_MS - retention_ms).max(0),
+        _ => 0,
     }
-    Some(match number("retention.ms")? {
-        ..0 => 0,
-        retention_ms => (now_ms + CLOCKS_DIFFER_MS - retention_ms).max(0),
-    })
 }
 
 /// How far the brokers' clocks may be ahead of this one.
@@ -86,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_retention_by_time_shows_which_records_a_copy_must_have() {
+    fn only_a_retention_by_time_excuses_the_records_that_a_copy_lacks() {
         let since = |policy: &str, bytes: i64, ms: i64| {
             let config = |key: &str| match key {
                 "cleanup.policy" => Some(policy.to_owned()),
@@ -95,9 +99,10 @@ mod tests {
             };
             kept_since(&config, 9_000_000)
         };
-        assert_eq!(since("delete", -1, 1_000_000), Some(8_300_000));
-        assert_eq!([since("delete", -1, -1), since("delete", -1, i64::MAX)], [Some(0); 2]);
-        assert_eq!([since("delete", 4096, -1), since("compact,delete", -1, -1)], [None; 2]);
-        assert_eq!(kept_since(&|_| None, 9_000_000), None);
+        let by_time = [since("delete", -1, 1_000_000), since("compact,delete", 4096, 1_000_000)];
+        assert_eq!(by_time, [8_300_000; 2]);
+        assert_eq!([since("delete", -1, -1), since("delete", -1, i64::MAX)], [0; 2]);
+        assert_eq!([since("delete", 4096, -1), since("compact", -1, 1_000_000)], [0; 2]);
+        assert_eq!(kept_since(&|_| None, 9_000_000), 0);
     }
 }

@@ -19,7 +19,7 @@ use replication::mirror::{MirrorState, TopicState, key};
 use wire::mirror_facts::problem;
 use wire::msg::alter_mirror::{AlterMirrorRequest, action};
 
-use super::drive::{Clusters, connect_source, elapsed_ms};
+use super::drive::{Clusters, abort_ongoing, connect_source, elapsed_ms};
 use super::{manage, preview, starts, stop};
 use crate::args::SwitchArgs;
 
@@ -53,7 +53,7 @@ pub(super) fn run(args: &SwitchArgs) -> Result<()> {
     // A two-way switch checks this as its first step, which waits for missing leaders.
     if !(is_two_way && args.execution.execute) {
         match starts::check(&mut clusters, &mirror) {
-            Ok(Some(why)) if is_two_way => bail!(why),
+            Ok(Some(why)) if is_two_way && !args.delete_old_records => bail!(why),
             Ok(_) => {}
             Err(why) => println!("Old records that this cluster lacks: unknown, because {why:#}."),
         }
@@ -64,7 +64,8 @@ pub(super) fn run(args: &SwitchArgs) -> Result<()> {
     match is_two_way {
         true => {
             let mut check = |clusters: &mut Clusters| {
-                Ok(starts::check(clusters, &mirror)?.map_or(Step::Done, Step::Blocked))
+                let why = starts::check(clusters, &mirror)?.filter(|_| !args.delete_old_records);
+                Ok(why.map_or(Step::Done, Step::Blocked))
             };
             let end = clusters.drive(args.execution.timeout, &mut check, &mut |_, _| ())?;
             end.or_fail(
@@ -163,7 +164,7 @@ fn two_way(args: &SwitchArgs, mut switch: Switch, clusters: &mut Clusters) -> Re
         // A transaction that has ended before the facts are read has its markers in them.
         let (_, cluster) = clusters.both()?;
         let mut gaps = Gaps::default();
-        let open = transactions::open(cluster, &mut gaps)?;
+        let mut open = transactions::open(cluster, &mut gaps)?;
         gaps.finish()?;
         let (here, source) = sites(clusters, name, true)?;
         occupied = here.mirror.as_ref().and_then(with_members).or(occupied.take());
@@ -171,16 +172,13 @@ fn two_way(args: &SwitchArgs, mut switch: Switch, clusters: &mut Clusters) -> Re
             source.mirror.as_ref().map(|it| names_in(it, TopicState::Frozen)).unwrap_or_default();
         let is_due =
             !frozen.is_empty() && frozen_since.get_or_insert_with(Instant::now).elapsed() >= grace;
-        let mut blocking = Vec::new();
-        for (id, it) in open {
-            if it.partitions.iter().any(|at| frozen.binary_search(&at.topic).is_ok()) {
-                if is_due && it.state == "Ongoing" {
-                    transactions::abort(clusters.both()?.1, &id)?;
-                    println!("Aborted the open transaction of {}.", printable(&id));
-                }
-                blocking.push(id);
-            }
+        open.retain(|(_, it)| {
+            it.partitions.iter().any(|at| frozen.binary_search(&at.topic).is_ok())
+        });
+        if is_due {
+            abort_ongoing(clusters.both()?.1, &open)?;
         }
+        let blocking: Vec<_> = open.into_iter().map(|(id, _)| id).collect();
         if let Some(reverse) = &source.mirror {
             left = some(
                 wanted(reverse, &source)
