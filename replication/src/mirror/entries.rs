@@ -2,14 +2,16 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `odradek.mirror:mirror:NAME` | id, state, source cluster |
+//! | `odradek.mirror:mirror:NAME` | id, state, source cluster, start and end of the producer ids that the source has skipped |
 //! | `odradek.mirror:setting:NAME:KEY` | the setting |
-//! | `odradek.mirror:topic:ID` | mirror, state, failure, source topic, source cluster |
+//! | `odradek.mirror:topic:ID` | mirror, state, failure, source topic, source cluster, start and end of the last drill |
 //! | `odradek.mirror:cut:ID:PARTITION` | epoch, offset, previous epoch, lowest offset, time |
 //! | `odradek.producer.ids` | the end of the old ids, the start of the new ones |
+//! | `odradek.producer.sources` | whose producers the logs may have: `none`, `only` and a cluster, or `several` |
 //! | `odradek.used.id:ID` | the source topic of a deleted copy |
 //! | `odradek.used.id:any` | a deleted topic may have had any id of another cluster |
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
@@ -44,6 +46,7 @@ impl Image {
             state: MirrorState::from_code(words.next()?.parse().ok()?)
                 .unwrap_or(MirrorState::Paused),
             source_cluster_id: cluster_id(words.next()),
+            skipped_by_source: range(&mut words),
             settings: MirrorSettings::stored(settings.collect()),
         })
     }
@@ -99,6 +102,11 @@ impl Image {
         });
         let (old_end, start) = moved.unwrap_or((0, 0));
         OwnProducerIds { old_end, start, end }
+    }
+
+    /// The one cluster from which producers may have come to this one, if there is no other.
+    pub(crate) fn only_producer_source(&self) -> Option<String> {
+        cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))
     }
 
     /// Kafka's controllers and older ones leave the entry behind when they delete a topic.
@@ -179,7 +187,14 @@ fn parse_topic(text: &str) -> Option<MirroredTopic> {
         state: state.unwrap_or(TopicState::Paused),
         source_topic_id: TopicId(words.next()?.parse().ok()?),
         source_cluster_id: cluster_id(words.next()),
+        drill_ms: range(&mut words),
     })
+}
+
+/// The range in the next two words. It is empty if an older entry lacks them.
+fn range(words: &mut std::str::Split<'_, char>) -> Range<i64> {
+    let mut number = || words.next()?.parse::<i64>().ok();
+    number().zip(number()).map_or(0..0, |(start, end)| start..end)
 }
 
 /// A cluster id is any text, so its spaces are escaped.
@@ -215,15 +230,28 @@ pub(crate) fn record(name: String, value: Option<String>) -> MetadataRecord {
 /// The record of a mirror without its settings.
 pub(crate) fn mirror_record(mirror: &Mirror) -> MetadataRecord {
     let source = cluster_word(mirror.source_cluster_id.as_deref());
-    let text = format!("{} {} {source}", mirror.id, mirror.state.code());
+    let Range { start, end } = mirror.skipped_by_source;
+    let text = format!("{} {} {source} {start} {end}", mirror.id, mirror.state.code());
     record(mirror_key(&mirror.name), Some(text))
 }
 
+/// The record which notes that the producers of a cluster, or of an unknown one, may reach this cluster's logs.
+/// Metadata without the entry never gets it, because its earlier sources are not known.
+pub(crate) fn producer_source_record(image: &Image, id: Option<&str>) -> Option<MetadataRecord> {
+    let known = value(image, PRODUCER_SOURCES)?;
+    let only = format!("{ONLY}{}", cluster_word(id));
+    let is_only = id.is_some() && (known == NO_SOURCE || known == only);
+    let new = if is_only { only } else { "several".to_owned() };
+    (new != known).then(|| record(PRODUCER_SOURCES.to_owned(), Some(new)))
+}
+
 pub(crate) fn topic_record(id: TopicId, topic: &MirroredTopic) -> MetadataRecord {
-    let MirroredTopic { mirror, state, source_topic_id, source_cluster_id } = topic;
+    let MirroredTopic { mirror, state, source_topic_id, source_cluster_id, drill_ms } = topic;
     let (code, failure) = (state.code(), state.failure_code());
     let source = cluster_word(source_cluster_id.as_deref());
-    record(topic_key(id), Some(format!("{mirror} {code} {failure} {source_topic_id} {source}")))
+    let Range { start, end } = drill_ms;
+    let text = format!("{mirror} {code} {failure} {source_topic_id} {source} {start} {end}");
+    record(topic_key(id), Some(text))
 }
 
 pub(crate) fn cut_record(topic: TopicId, partition: PartitionId, cut: Cut) -> MetadataRecord {
@@ -252,3 +280,6 @@ pub(crate) const MIRROR: &str = "odradek.mirror:mirror:";
 pub(crate) const TOPIC: &str = "odradek.mirror:topic:";
 const CUT: &str = "odradek.mirror:cut:";
 pub(crate) const PRODUCER_IDS: &str = "odradek.producer.ids";
+pub(crate) const PRODUCER_SOURCES: &str = "odradek.producer.sources";
+pub(crate) const NO_SOURCE: &str = "none";
+const ONLY: &str = "only ";
