@@ -376,6 +376,9 @@ keys! {
         "odradek.clock.jump.wait.ms" odradek_clock_jump_wait_ms: Millis = 3_600_000, min(0), dynamic,
             "How long data expires by the earlier time after the node's clock has jumped, or after \
              a downtime, unless another node confirms or contradicts the clock. 0 trusts the clock.";
+        "odradek.retention.hold.until.ms" odradek_retention_hold_until_ms: Long = 0, min(0), dynamic,
+            "The Unix time in milliseconds until which retention and compaction delete no records. \
+             After `odradek quorum recover`, the controller sets it to a day later for all brokers.";
         "log.cleaner.dedupe.buffer.size" log_cleaner_dedupe_buffer_size: Bytes = 134_217_728,
             min(1_048_576), dynamic,
             "Memory across all cores for the keys of logs under compaction, at 32 bytes per key. \

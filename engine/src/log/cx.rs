@@ -76,6 +76,8 @@ pub struct EngineCx {
     pub tier_due: TierWorkQueue,
     /// How often any partition of the core has changed in another way than by appending, syncing or committing.
     pub state_changes: Cell<u64>,
+    /// Whether `retention.ms` and `retention.bytes` delete nothing at present, because they may be outdated.
+    pub holds_retention: Cell<bool>,
     pub(crate) chunks: ChunkPool,
     pub(crate) tails: Rc<TailBudget>,
     pub(crate) cold: Rc<Cold>,
@@ -163,6 +165,7 @@ impl EngineCx {
             metrics: Rc::default(),
             tier_due: TierWorkQueue::default(),
             state_changes: Cell::new(0),
+            holds_retention: Cell::new(false),
             chunks: ChunkPool::new(rt.clone()),
             tails: Rc::clone(&tails),
             cold: Cold::new(rt.clone(), limits.cold_bytes),

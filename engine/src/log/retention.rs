@@ -64,7 +64,8 @@ impl Log {
         let config = self.config();
         let segments = self.segments.all();
         let log_start = self.log_start();
-        let limit = config.retention_bytes.filter(|_| config.cleanup_policy.delete);
+        let deletes = config.cleanup_policy.delete && !self.site.cx.holds_retention.get();
+        let limit = config.retention_bytes.filter(|_| deletes);
         let mut surplus = limit.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut gone = 0;
         for (at, segment) in segments.iter().enumerate() {
@@ -75,7 +76,7 @@ impl Log {
             }
             let passed = end <= log_start && next.is_some();
             let surplus_here = surplus > 0 && surplus >= segment.size();
-            let old = match config.retention_ms.filter(|_| config.cleanup_policy.delete) {
+            let old = match config.retention_ms.filter(|_| deletes) {
                 Some(keep_ms) if !passed && !surplus_here => {
                     let is_old = |since_ms| is_past_retention(since_ms, keep_ms, now_ms);
                     is_old(self.age_from(segment).await?)

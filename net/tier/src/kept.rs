@@ -46,9 +46,12 @@ impl Fate {
             return Self::Undecided(kept::MISSING);
         };
         let grace_ms = config.tier_settings().delete_grace_ms;
-        let due_ms = deleted_ms.saturating_add(grace_ms);
+        // Metadata that a recovery has lost may have raised the grace period, or undeleted the topic.
+        let held_ms = config.odradek_retention_hold_until_ms;
+        let due_ms = deleted_ms.saturating_add(grace_ms).max(held_ms);
         // The controller's clock may be ahead of this broker's.
-        if grace_ms == 0 || now_ms >= due_ms { Self::Released } else { Self::Grace(due_ms) }
+        let is_due = now_ms >= if grace_ms == 0 { held_ms } else { due_ms };
+        if is_due { Self::Released } else { Self::Grace(due_ms) }
     }
 }
 
@@ -149,7 +152,8 @@ mod tests {
         let mut image = Image::default();
         records.iter().for_each(|it| image.replay(it).expect("it fits"));
         let config = Config::builder().set(&format!("odradek.tier.delete.grace.ms={grace_ms}"));
-        Fate::of(&image, &config.build().expect("valid"), TOPIC, now_ms)
+        let (config, _) = image.configs().of_node(&config.build().expect("valid"), 1.into());
+        Fate::of(&image, &config, TOPIC, now_ms)
     }
 
     #[test]
@@ -164,5 +168,9 @@ mod tests {
         let deleted = [set(ResourceKind::Broker, "-3", &format!("odradek.deleted.{TOPIC}"), "100")];
         let fates = [(50, 149), (50, 150), (0, 99)].map(|(grace, now)| fate(&deleted, grace, now));
         assert_eq!(fates, [Fate::Grace(150), Fate::Released, Fate::Released]);
+        let hold = set(ResourceKind::Broker, "", "odradek.retention.hold.until.ms", "200");
+        let held = [deleted[0].clone(), hold];
+        let fates = [(50, 199), (0, 199), (50, 200)].map(|(grace, now)| fate(&held, grace, now));
+        assert_eq!(fates, [Fate::Grace(200), Fate::Grace(200), Fate::Released]);
     }
 }

@@ -36,8 +36,8 @@ impl Controller {
     /// Removes `remote.log.delete.on.disable` from the topics that are not tiered, once after each recovery of
     /// the quorum. The lost metadata may have switched their tiering on, and the key would then give up
     /// records that were uploaded after it was set. Also raises the leader epochs and producer ids past the
-    /// lost ones. Call it before any broker registers.
-    pub fn note_recoveries(&mut self, count: i32) -> Decision<()> {
+    /// lost ones, and puts retention [on hold](RETENTION_HOLD). Call it before any broker registers.
+    pub fn note_recoveries(&mut self, count: i32, now_ms: i64) -> Decision<()> {
         let image = &self.image;
         let Some(note) = Note::Recoveries.record(image, Some(&count.to_string())) else {
             return Decision::unchanged(());
@@ -47,8 +47,13 @@ impl Controller {
             .map(|it| ConfigResource::topic(&it.name))
             .filter(|it| image.configs().value(it, DELETE_ON_DISABLE).is_some())
             .map(|it| config_record(&it, DELETE_ON_DISABLE.to_owned(), None));
+        let all = ConfigResource::cluster_default();
+        let held_ms = image.configs().value(&all, RETENTION_HOLD).and_then(|it| it.parse().ok());
+        let until_ms = now_ms.saturating_add(HOLD_MS).max(held_ms.unwrap_or(0));
+        let hold = config_record(&all, RETENTION_HOLD.to_owned(), Some(until_ms.to_string()));
         // The note comes last, so that the next controller finishes after a crash.
-        let records = removals
+        let records = std::iter::once(hold)
+            .chain(removals)
             .chain(self.skip_lost_epochs(count))
             .chain(self.skip_lost_producer_ids(count))
             .chain([note])
@@ -181,6 +186,11 @@ fn config_record(of: &ConfigResource, name: String, value: Option<String>) -> Me
         .into()
 }
 
+/// The time until which brokers delete nothing by a config, whose last change a recovery may have lost. It is an
+/// ordinary config of all brokers, so that an operator can end or extend the hold.
+pub const RETENTION_HOLD: &str = "odradek.retention.hold.until.ms";
+/// The disks fill up meanwhile, so this is no longer than the default grace period of a deleted topic.
+const HOLD_MS: i64 = 86_400_000;
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The key of a deletion, before the topic's id.
 const DELETED: &str = "odradek.deleted.";

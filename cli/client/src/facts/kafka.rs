@@ -73,6 +73,7 @@ pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
         topics,
         hidden_topics: -1,
         is_joinable: false,
+        retention_hold_ms: 0,
     };
     Ok(Facts { sections: section::CLUSTER, cluster, ..Facts::default() })
 }

@@ -76,8 +76,9 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
                  Delete __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they \
                  start again, and empty any other node that has elected itself on a copy or a backup, or has \
                  joined such a node. The new voter set is in {}.\n\
-                 Topics have the configs of that offset again, and a shorter retention deletes records. Start the \
-                 brokers with --set log.retention.ms=-1 --set log.retention.bytes=-1 until you have checked them.",
+                 Topics have the configs of that offset again, so retention and compaction are on hold for a day \
+                 from the next start. Check the configs before then; `odradek status` shows how to end the hold. \
+                 Start brokers of Kafka or of an older release with log.retention.ms=-1 and log.retention.bytes=-1.",
                 file.display()
             );
             Ok(())

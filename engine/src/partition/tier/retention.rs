@@ -115,6 +115,7 @@ impl Retention<'_> {
         let remote = self.partition.log.log_start()..self.partition.log.local_start();
         let mut until = remote.start;
         if !config.cleanup_policy.delete
+            || self.partition.cx.holds_retention.get()
             || !(remote.is_empty() || self.partition.catalog_is_current())
         {
             return Ok(until);

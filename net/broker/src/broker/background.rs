@@ -12,7 +12,9 @@ use engine::rt::Instant;
 use lean::SortedMap;
 use net_core::core::Core;
 use net_core::core::deadlines::millis;
+use replication::controller::tier::RETENTION_HOLD;
 use replication::cores::PartitionKey;
+use replication::names::is_internal;
 use wire::plant::PlantedBug;
 
 use super::BrokerCore;
@@ -27,9 +29,12 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
     let forget_every = millis(core.config().producer_id_expiration_check_interval_ms);
     let mut forget_at = core.rt.now() + forget_every;
     let mut open_at = core.rt.now() + OPEN_AGAIN;
-    let mut failed_logs = 0;
+    let (mut failed_logs, mut is_held) = (0, false);
     loop {
         core.rt.sleep(POLL_INTERVAL).await;
+        if core.rt.core().0 == 0 {
+            log_hold(&core, &mut is_held);
+        }
         core.engine.release_unused();
         core.notify_coordinators(|it| it.tick());
         dir_failure::check(&core, &mut failed_logs).await;
@@ -64,6 +69,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
         let ahead_ms =
             if core.rt.planted(PlantedBug::EarlyRetention) { 365 * 86_400_000 } else { 0 };
         for (_, partition) in core.partitions.each_open() {
+            core.engine.holds_retention.set(core.retention_hold_ms().is_some());
             if let Err(error) = partition.housekeep(core.expiry_ms() + ahead_ms).await
                 && !error.is_interruption()
                 && !core.is_draining()
@@ -78,6 +84,21 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
             }
             core.rt.yield_now().await;
         }
+    }
+}
+
+/// Logs when the hold on retention begins or ends.
+fn log_hold(core: &Core, is_held: &mut bool) {
+    let left_ms = core.retention_hold_ms();
+    match (std::mem::replace(is_held, left_ms.is_some()), left_ms) {
+        (false, Some(left_ms)) => logging::warn!(
+            left_ms,
+            "retention and compaction are on hold, as after `odradek quorum recover`, so the disks \
+             fill up; check the retention and the cleanup policy of the topics, and then run \
+             `odradek config alter --broker-default --delete {RETENTION_HOLD}`"
+        ),
+        (true, None) => logging::info!("retention and compaction are no longer on hold"),
+        _ => {}
     }
 }
 
@@ -188,8 +209,11 @@ async fn dirtiest(
 ) -> Option<(PartitionKey, Rc<Partition>, DirtyLog)> {
     let mut worst: Option<(PartitionKey, Weak<Partition>, DirtyLog)> = None;
     let (mut uncompacted, mut pace) = (SortedMap::new(), core.rt.pace());
+    let is_held = core.retention_hold_ms().is_some();
     for (key, partition) in candidates {
-        if failed.contains(key) || !partition.config().cleanup_policy.compact {
+        // The coordinators need only the last record of each key, and would load ever more slowly.
+        let waits = failed.contains(key) || is_held && !is_internal(partition.topic());
+        if waits || !partition.config().cleanup_policy.compact {
             drop(partition);
             pace.visit(1).await;
             continue;

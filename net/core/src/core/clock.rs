@@ -55,6 +55,13 @@ impl Core {
         self.node.checks.clock.expiry_ms(&self.rt)
     }
 
+    /// For how much longer nothing may be deleted by a config, because a recovery of the quorum may have lost a
+    /// change of it. `None` if there is no such hold.
+    pub fn retention_hold_ms(&self) -> Option<i64> {
+        let until_ms = self.config().odradek_retention_hold_until_ms;
+        (until_ms > 0).then(|| until_ms.saturating_sub(self.expiry_ms())).filter(|it| *it > 0)
+    }
+
     /// See [`Clock::stamp_ms`].
     pub fn stamp_ms(&self) -> i64 {
         self.node.checks.clock.stamp_ms(self.rt.now(), self.rt.wall_ms())

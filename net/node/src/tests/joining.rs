@@ -24,6 +24,7 @@ use crate::testing::Client;
 mod addresses;
 mod defaults;
 mod histories;
+mod hold;
 mod slips;
 
 thread_local! {

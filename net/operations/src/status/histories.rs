@@ -1,10 +1,12 @@
-//! Nodes that have another history of the metadata than the active controller.
+//! Nodes that have another history of the metadata than the active controller, and the hold after a recovery.
 
 use lean::SortedMap;
+use replication::controller::tier::RETENTION_HOLD;
 use wire::msg::describe_facts::HistoryConflict;
 
 use super::{Level, Problem};
 use crate::survey::Survey;
+use crate::words::span;
 
 /// The conflicts that either side reports, by the id of the node that rejects its leader.
 pub(super) fn conflicts(survey: &Survey) -> SortedMap<i32, &HistoryConflict> {
@@ -26,6 +28,19 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
     }
 }
 
+pub(super) fn retention_hold(survey: &Survey) -> Option<Problem> {
+    let left = span(Some(survey.cluster.retention_hold_ms).filter(|it| *it > 0)?);
+    let text = format!(
+        "retention and compaction are on hold for another {left}, as after a recovery of the quorum, \
+         so the disks fill up"
+    );
+    let fix = format!(
+        "check the retention and the cleanup policy of the topics, then: odradek config alter \
+         --broker-default --delete {RETENTION_HOLD}"
+    );
+    Some(Level::Warning.problem("retention-held", text, fix))
+}
+
 #[cfg(test)]
 mod tests {
     use wire::msg::describe_facts::RegisteredNode;
@@ -33,6 +48,17 @@ mod tests {
     use super::*;
     use crate::status::Status;
     use crate::survey::{Ages, MissingFacts};
+
+    #[test]
+    fn a_hold_on_retention_is_a_warning() {
+        let mut survey = Survey { has_controller: true, ..Survey::default() };
+        for (left_ms, expected) in [(0, None), (60_000, Some(Level::Warning))] {
+            survey.cluster.retention_hold_ms = left_ms;
+            let problems = Status::of(&survey, &Ages::new(), 0).problems;
+            let hold = problems.iter().find(|it| it.kind == "retention-held");
+            assert_eq!(hold.map(|it| it.level), expected);
+        }
+    }
 
     #[test]
     fn a_rejected_node_is_not_merely_down_and_keeps_its_disks() {

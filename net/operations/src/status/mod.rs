@@ -128,6 +128,7 @@ impl Status {
         problems.extend(budgets::problems(survey));
         let mirrors = crate::mirrors::of_survey(survey);
         problems.extend(mirrors::problems(survey, &mirrors));
+        problems.extend(histories::retention_hold(survey));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));
         groups.retain(|it| it.records > 0 || it.unknown > 0);

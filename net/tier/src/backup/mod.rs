@@ -170,7 +170,10 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
         folder.write(&backup_name(time), object).await?;
         times.push(time);
     }
-    let grace_ms = core.config().tier_settings().delete_grace_ms;
+    let grace_ms = match core.retention_hold_ms() {
+        Some(_) => i64::MAX,
+        None => core.config().tier_settings().delete_grace_ms,
+    };
     for old in expired(&times, grace_ms, core.expiry_ms()) {
         folder.delete(&backup_name(*old)).await?;
     }

@@ -504,6 +504,8 @@ wire! {
         hidden_topics: i32,
         /// Nodes join by `--join`, and the controller gives them votes and replicas by itself.
         is_joinable: bool,
+        /// For how much longer retention and compaction are on hold.
+        retention_hold_ms: i64 [0.., tag 0],
     }
 
     /// A node in the metadata.

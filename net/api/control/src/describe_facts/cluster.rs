@@ -26,6 +26,7 @@ pub(super) async fn describe(
         cluster_id: cx.core.node.cluster_id.clone(),
         nodes: nodes(cx, &image),
         is_joinable: Note::Joinable.is_set(&image),
+        retention_hold_ms: cx.core.retention_hold_ms().unwrap_or(0),
         ..ClusterFacts::default()
     };
     let (min_isr, mut pace) = (default_min_isr(&cx.core), cx.core.rt.pace());

@@ -56,7 +56,7 @@ impl Machines {
     }
 
     /// What `odradek quorum recover` adds for a stopped node that is the only voter already.
-    fn recover_quorum(&self, machine: usize) {
+    pub(super) fn recover_quorum(&self, machine: usize) {
         let (rt, state) =
             (self.on_disk(machine), ElectionState::after_recovery(2).expect("an epoch"));
         let (path, text) = (Path::new(LOG).join("quorum-state"), state.encode(DataVersion::V1));
