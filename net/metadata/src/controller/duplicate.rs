@@ -27,6 +27,7 @@ use wire::primitives::Uuid;
 
 use crate::boot_error::BootError;
 use crate::dirs::{FoundDirs, METADATA_TOPIC};
+use crate::quorum::replay::{ReplayedMetadata, Scan};
 use crate::quorum::{MetaFiles, SyncedEndFile, conflict};
 
 /// A node that is starting. The listener to which `peers` connect must still be closed on this node, or it
@@ -54,9 +55,14 @@ impl StartingNode<'_> {
         if namesake.quorum.directory == self.directory {
             return Err(namesake.error);
         }
-        let own = last_committed_batch(&MetaFiles::below(rt, found.metadata_root())).await;
-        let Some(own) = own else { return Err(namesake.error) };
-        let Some(conflict) = self.meet(&namesake.quorum, &own).await else {
+        let files = MetaFiles::below(rt, found.metadata_root());
+        let Some(own) = last_committed_batch(&files).await else { return Err(namesake.error) };
+        let replayed =
+            ReplayedMetadata::from_files(&files, Offset::ZERO, Scan::SinceSnapshot).await;
+        let voters = replayed.map(|it| it.quorum.voters()).unwrap_or_default();
+        let id = BrokerId(self.config.node_id);
+        let side = conflict::own_side(id, (own.next_offset(), Some(&own)), &voters);
+        let Some(conflict) = self.meet(&namesake.quorum, &own, &side).await else {
             return Err(namesake.error);
         };
         logging::error!(
@@ -70,7 +76,7 @@ impl StartingNode<'_> {
                 Ok(()) => return Ok(()),
                 Err(namesake) => namesake,
             };
-            self.meet(&namesake.quorum, &own).await;
+            self.meet(&namesake.quorum, &own, &side).await;
         }
     }
 
@@ -112,8 +118,13 @@ impl StartingNode<'_> {
         Ok((0..CURRENT_MS).contains(&facts.quorum.leader_silent_ms))
     }
 
-    /// Reports a conflict to the leader of `quorum`, if that lacks this node's committed batch `own`.
-    async fn meet(&self, quorum: &QuorumFacts, own: &BatchHeader) -> Option<HistoryConflict> {
+    /// Reports this node's `side` to the leader of `quorum`, if that lacks this node's committed batch `own`.
+    async fn meet(
+        &self,
+        quorum: &QuorumFacts,
+        own: &BatchHeader,
+        side: &HistoryConflict,
+    ) -> Option<HistoryConflict> {
         let leader = quorum.voters.iter().find(|it| it.id == quorum.leader)?;
         let (host, port) = parse_server(&leader.address).ok()?;
         let peer = Peer::node(self.cluster_id, BrokerId(leader.id), Endpoint { host, port });
@@ -121,8 +132,7 @@ impl StartingNode<'_> {
         let is_chosen =
             ElectionState::recoveries(quorum.epoch) > ElectionState::recoveries(own.leader_epoch.0);
         (!is_chosen && self.lacks(&peer, quorum.epoch, own).await?).then_some(())?;
-        let (leader, node) = (BrokerId(leader.id), BrokerId(self.config.node_id));
-        Some(conflict::report(self.peers, (leader, &peer), node, own.next_offset()).await)
+        Some(conflict::report(self.peers, (BrokerId(leader.id), &peer), side).await)
     }
 
     /// Whether the leader of `epoch` proves to lack a batch. `None` if it does not respond as the leader.

@@ -88,7 +88,8 @@ impl ActiveController {
     }
 
     /// Proposes a heartbeat. Only one that changes its broker's state visits the partitions.
-    pub(super) async fn propose_heartbeat(&self, beat: Heartbeat) -> HeartbeatAccepted {
+    pub(super) async fn propose_heartbeat(&self, mut beat: Heartbeat) -> HeartbeatAccepted {
+        beat.want_fence |= self.replica.is_stale();
         let is_usual = !beat.want_fence
             && !beat.want_shutdown
             && self.read(|it| it.image().brokers().is_active(beat.broker)).unwrap_or(true);

@@ -17,7 +17,9 @@ impl Serve<QuorumCore> for GetQuorumFacts {
     ) -> impl Future<Output = QuorumView> + 'static {
         lean::boxed(async move {
             let replica = core.replica.get()?;
-            reported.iter().for_each(|conflict| replica.receive_conflict(conflict));
+            if let Some(conflict) = reported {
+                replica.receive_conflict(conflict).await;
+            }
             Some(Box::new(replica.facts()))
         })
     }

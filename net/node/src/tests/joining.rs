@@ -32,7 +32,7 @@ thread_local! {
     static SERVING: RefCell<[Option<Rc<ApiCore>>; MACHINES]> = RefCell::default();
 }
 
-const MACHINES: usize = 4;
+const MACHINES: usize = 5;
 const CLUSTER: &str = "odradek.cluster=true";
 
 struct Machines {

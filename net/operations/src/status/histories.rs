@@ -70,8 +70,13 @@ mod tests {
                 ..Default::default()
             });
             survey.nodes.insert(3, Err(MissingFacts::Down));
-            survey.quorum.conflicts =
-                vec![HistoryConflict { leader: 1, leader_end: 50, node: 3, node_end }];
+            survey.quorum.conflicts = vec![HistoryConflict {
+                leader: 1,
+                leader_end: 50,
+                node: 3,
+                node_end,
+                ..Default::default()
+            }];
             let status = Status::of(&survey, &Ages::new(), 0);
             let Problem { kind, fix, .. } = &status.problems[0];
             assert_eq!((status.verdict(), *kind), ("failing", "other-history"));

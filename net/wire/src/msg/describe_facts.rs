@@ -479,6 +479,14 @@ wire! {
         leader_end: i64,
         node: i32,
         node_end: i64,
+        /// The number of voters in the node's history, if it is one of them.
+        node_voters: i32 [0.., tag 0],
+        /// The epoch of the node's last committed batch.
+        node_epoch: i32 [0.., tag 1],
+        /// The timestamp of that batch.
+        node_ms: i64 [0.., tag 2],
+        /// The leader fences its brokers, because its history is proven to be the stale one.
+        is_leader_stale: bool [0.., tag 3],
     }
 
     /// A replica of the metadata log. Only the leader knows its progress.
@@ -686,13 +694,17 @@ impl HistoryConflict {
     /// The conflict in the words of the logs and of `odradek status`.
     #[must_use]
     pub fn describe(&self) -> String {
-        let Self { leader, leader_end, node, node_end } = *self;
+        let Self { leader, leader_end, node, node_end, .. } = *self;
         let theirs =
             if leader_end < 0 { String::new() } else { format!(" up to offset {leader_end}") };
+        let fencing = match self.is_leader_stale {
+            true => ". The active controller's history began on an outdated or empty disk, so it fences all its brokers",
+            false => "",
+        };
         format!(
             "node {node} has another history than its cluster: it has committed metadata up to offset \
              {node_end}, and the active controller, node {leader}, other metadata{theirs}. What clients \
-             write to one history is missing in the other"
+             write to one history is missing in the other{fencing}"
         )
     }
 

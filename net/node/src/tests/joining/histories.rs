@@ -457,3 +457,43 @@ fn a_voter_whose_id_another_history_has_given_out_reports_that_and_waits() {
     machines.until("the real voters serve", || serving().len() == 2);
     assert!(core_of(real).image().topics().named("orders").is_some());
 }
+
+/// How many brokers are unfenced after some time, as the first machine knows it.
+fn unfenced(machines: &Machines) -> usize {
+    machines.pass(Duration::from_secs(15));
+    core_of(0).image().brokers().unfenced().count()
+}
+
+#[test]
+fn a_stale_cluster_is_fenced_while_most_real_voters_report_it_and_its_own_voters_stop_nothing() {
+    let machines = Machines::cluster(1, 1);
+    let (backup, join) = (machines.back_up(0), machines.join(0));
+    let start = |all: &[usize]| {
+        for machine in all {
+            machines.boot(*machine, &[if *machine == 0 { CLUSTER } else { &join }]);
+        }
+    };
+    let [real, _] = [[0, 1, 2], [0, 3, 4]].map(|all| {
+        machines.restore(0, &backup);
+        start(&all);
+        machines.until_voters(&[1, 2, 3]);
+        machines.pass(Duration::from_secs(2));
+        all.map(|machine| machines.back_up(machine))
+    });
+    start(&[0, 3, 4]);
+    machines.until("the stale cluster serves", || serving().len() == 3);
+    start(&[1]);
+    assert_eq!((unfenced(&machines), conflicts().len()), (3, 1), "one node's word is not enough");
+    start(&[2]);
+    assert_eq!(unfenced(&machines), 0);
+    assert!(conflicts().iter().all(|it| it.is_leader_stale));
+    machines.kill(2);
+    assert_eq!(unfenced(&machines), 3);
+
+    (0..5).for_each(|machine| machines.kill(machine));
+    machines.restore(0, &real[0]);
+    start(&[0, 1, 2]);
+    machines.until("the real cluster serves", || serving().len() == 3);
+    start(&[3, 4]);
+    assert_eq!((unfenced(&machines), conflicts().len()), (3, 2));
+}
