@@ -205,7 +205,12 @@ impl RemoteCall for Heartbeat {
             };
             Ok((response.error_code, reply))
         };
-        exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
+        let sending = pin!(exchange(core, &core.peers.heartbeats, SHORT, &request, read));
+        let Some(replica) = core.quorum.replica.get() else { return sending.await.map(Ok) };
+        match select(sending, pin!(replica.prompt_voters())).await {
+            Either::Left((reply, _)) => reply.map(Ok),
+            Either::Right(((), sending)) => sending.await.map(Ok),
+        }
     }
 }
 

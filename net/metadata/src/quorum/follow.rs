@@ -30,6 +30,7 @@ use wire::primitives::Uuid;
 
 pub(super) use self::error::{FollowError, defect};
 use super::MetadataReplica;
+use super::closed_leader::LeaderCheck;
 use super::conflict::Conflicts;
 use super::foreign::Foreign;
 use super::history::{Dispute, incarnation};
@@ -75,6 +76,7 @@ pub(super) struct FollowerState {
     pub(super) replayed_incarnation: Option<Uuid>,
     pub(super) proof: Proof,
     pub(super) conflicts: Conflicts,
+    pub(super) leader_check: LeaderCheck,
 }
 
 impl FollowerState {

@@ -12,6 +12,7 @@ mod addresses;
 pub mod applied;
 mod apply;
 mod clock;
+mod closed_leader;
 mod commit;
 pub(crate) mod conflict;
 mod contact;

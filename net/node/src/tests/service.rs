@@ -19,16 +19,18 @@ use crate::testing::Client;
 
 const SECOND: Duration = Duration::from_secs(1);
 const IDS: [i32; 3] = [1, 2, 3];
+const DEDICATED: [i32; 3] = [4, 5, 6];
 /// Each heartbeat needs a new connection, while those that fetch the metadata stay open.
 const RECONNECTING: &[&str] =
     &["connections.max.idle.ms=2000", "broker.heartbeat.interval.ms=2500"];
 
-/// Three brokers that are voters too. Only their broker listeners are advertised by name.
+/// Three brokers, which usually are the voters too. Only their broker listeners are advertised by name.
 struct Three {
     world: World,
-    /// Nodes 1 to 3, after a machine on which nothing listens.
+    /// Nodes 1 to 3, after a machine on which nothing listens, and before those for dedicated controllers.
     machines: Vec<NodeId>,
-    handles: [Option<Handle>; 4],
+    handles: [Option<Handle>; 7],
+    voters: [i32; 3],
     settings: &'static [&'static str],
 }
 
@@ -39,9 +41,19 @@ impl Three {
     }
 
     fn start_with(seed: u64, min_isr: &'static str, settings: &'static [&'static str]) -> Self {
+        Self::start_on(seed, IDS, min_isr, settings)
+    }
+
+    fn start_on(
+        seed: u64,
+        voters: [i32; 3],
+        min_isr: &'static str,
+        settings: &'static [&'static str],
+    ) -> Self {
         let world = World::new(seed, SimOptions::default());
-        let machines = (0..4).map(|_| world.add_node(1)).collect();
-        let mut three = Self { world, machines, handles: Default::default(), settings };
+        let machines = (0..=voters[2]).map(|_| world.add_node(1)).collect();
+        let mut three = Self { world, machines, handles: Default::default(), voters, settings };
+        voters.into_iter().filter(|id| !IDS.contains(id)).for_each(|id| three.boot(id));
         for id in IDS {
             three.point(id, id);
             three.boot(id);
@@ -65,7 +77,16 @@ impl Three {
 
     fn boot(&mut self, id: i32) {
         let ip = |id| self.world.ip(self.machine(id));
-        let (own, voters) = (ip(id), IDS.map(|id| format!("{id}@{}:9093", ip(id))).join(","));
+        let (own, voters) =
+            (ip(id), self.voters.map(|id| format!("{id}@{}:9093", ip(id))).join(","));
+        let (plain, controller) =
+            (format!("PLAINTEXT://{own}:9092"), format!("CONTROLLER://{own}:9093"));
+        let named = format!("PLAINTEXT://broker{id}:9092");
+        let (roles, listeners, advertised) = match (IDS.contains(&id), self.voters.contains(&id)) {
+            (true, true) => ("broker,controller", format!("{plain},{controller}"), named),
+            (true, false) => ("broker", plain, named),
+            (false, _) => ("controller", controller.clone(), controller),
+        };
         let config = Config::builder()
             .set("log.dirs=/data")
             .set("odradek.journal.bytes=0")
@@ -73,8 +94,9 @@ impl Three {
             .set("controller.listener.names=CONTROLLER")
             .set("replica.lag.time.max.ms=6000")
             .set(&format!("node.id={id}"))
-            .set(&format!("listeners=PLAINTEXT://{own}:9092,CONTROLLER://{own}:9093"))
-            .set(&format!("advertised.listeners=PLAINTEXT://broker{id}:9092"))
+            .set(&format!("process.roles={roles}"))
+            .set(&format!("listeners={listeners}"))
+            .set(&format!("advertised.listeners={advertised}"))
             .set(&format!("controller.quorum.voters={voters}"));
         let config = self.settings.iter().fold(config, |config, it| config.set(it));
         let (starts, handle) = boot::core_starts(config.build().expect("valid"), 1, |_| ());
@@ -91,6 +113,12 @@ impl Three {
         self.world.restart(self.machine(id));
         self.world.run_for(SECOND);
         self.boot(id);
+    }
+
+    fn close_controller_port(&self, callers: std::ops::RangeInclusive<i32>, of: i32) {
+        for id in callers.filter(|id| *id != of) {
+            self.world.close_port(self.machine(id), self.machine(of), 9093, Firewall::DropsNew);
+        }
     }
 
     fn slow_down(&self, id: i32, (min, max): (Duration, Duration)) {
@@ -121,7 +149,7 @@ impl Three {
 
     /// The active controller and its epoch.
     fn controller(&self) -> Option<(i32, i32)> {
-        IDS.into_iter().find_map(|id| Some((id, self.report(id).quorum?.epoch.0)))
+        self.voters.into_iter().find_map(|id| Some((id, self.report(id).quorum?.epoch.0)))
     }
 
     fn until(&self, what: &str, seconds: u32, holds: impl Fn(&Self) -> bool) {
@@ -219,15 +247,28 @@ fn a_controller_with_a_slow_disk_resigns_unless_all_disks_are_slow() {
 
 #[test]
 fn a_controller_that_accepts_no_new_connections_is_replaced_before_it_fences_a_broker() {
-    let three = Three::start_with(7, "2", RECONNECTING);
-    let ((closed, _), before) = (three.controller().expect("there is one"), three.partition());
-    for id in IDS.into_iter().filter(|id| *id != closed) {
-        three.world.close_port(three.machine(id), three.machine(closed), 9093, Firewall::DropsNew);
+    for voters in [IDS, DEDICATED] {
+        let three = Three::start_on(7, voters, "2", RECONNECTING);
+        let ((closed, _), before) = (three.controller().expect("there is one"), three.partition());
+        three.close_controller_port(1..=voters[2], closed);
+        three.until("another takes over", 15, |it| {
+            it.controller().is_some_and(|now| now.0 != closed)
+        });
+        three.world.run_for(15 * SECOND);
+        assert_eq!(three.partition(), before, "{voters:?}");
+        assert_eq!(three.write(1).0, ErrorCode::NONE);
     }
-    three.until("another takes over", 15, |it| it.controller().is_some_and(|now| now.0 != closed));
-    three.world.run_for(15 * SECOND);
-    assert_eq!(three.partition(), before);
-    assert_eq!(three.write(1).0, ErrorCode::NONE);
+}
+
+#[test]
+fn a_dedicated_controller_stays_if_its_voters_reach_it_or_could_elect_no_other() {
+    let three = Three::start_on(7, DEDICATED, "2", RECONNECTING);
+    let before = three.controller().expect("there is one");
+    three.close_controller_port(1..=1, before.0);
+    three.world.run_for(12 * SECOND);
+    DEDICATED.into_iter().for_each(|id| three.close_controller_port(4..=6, id));
+    three.world.run_for(12 * SECOND);
+    assert_eq!(three.controller(), Some(before));
 }
 
 #[test]

@@ -11,12 +11,15 @@ use replication::quorum::Event;
 use super::{FollowError, Follower, LOGGER};
 
 impl Follower {
-    /// Whether this node's heartbeats have failed to connect to the leader since this connection was opened.
+    /// Whether this node's heartbeats or [checks](crate::quorum::closed_leader) have failed to connect to the leader since
+    /// this connection was opened.
     /// With the voters' old connections, such a leader would keep its majority and fence their brokers. This node
     /// keeps fetching, though, because other voters may reach the leader, and then it must learn that it is fenced.
     pub(super) fn cannot_connect_again(&self, leader: &Peer) -> bool {
         let failed = self.replica.core.peers.heartbeats.failed_to_open(leader);
-        failed.is_some_and(|at| at > self.opened)
+        let closed = self.replica.follower_state.leader_check.closed.get();
+        let closed = closed.filter(|(id, _)| Some(*id) == leader.id()).map(|(_, at)| at);
+        failed.max(closed).is_some_and(|at| at > self.opened)
     }
 
     /// Handles a controller that does not respond. If it is the leader and its port refuses

@@ -1,0 +1,114 @@
+//! Replaces a leader that accepts no new connections.
+//!
+//! The voters' old connections would keep its majority, while it fences every broker that needs a new one. A voter
+//! has no other reason to connect, so it checks the leader only while some node asks it for the metadata, which
+//! shows that this node does not get on with the leader. That node's word alone changes nothing.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+use engine::rt::Instant;
+use futures_util::future::join;
+use lean::join_all;
+use net_core::core::deadlines::millis;
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use wire::primitives::Uuid;
+
+use super::MetadataReplica;
+use crate::dirs::METADATA_TOPIC;
+
+/// A voter's checks of its leader.
+#[derive(Default)]
+pub(super) struct LeaderCheck {
+    /// When a node last asked this voter for the metadata. It is set while the checks run.
+    asked: Cell<Option<Instant>>,
+    /// The leader that has failed the last check, and when.
+    pub(super) closed: Cell<Option<(BrokerId, Instant)>>,
+}
+
+impl MetadataReplica {
+    /// Asks the other voters for the metadata after a moment, so that they check the leader. Run it beside a
+    /// heartbeat, which usually ends before that.
+    pub(crate) async fn prompt_voters(&self) {
+        let core = &self.core;
+        core.rt.sleep(PROMPT_AFTER).await;
+        let parts = [FetchPartition { partition_max_bytes: 1, ..FetchPartition::default() }];
+        let topic =
+            FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
+        let (cluster_id, topics) = (Some(&*core.node.cluster_id), vec![topic].into());
+        let request = FetchRequest { cluster_id, max_bytes: 1, topics, ..Default::default() };
+        // Without a leader, the voters hold an election anyway.
+        if let Some(leader) = self.leader() {
+            let voters = self.known_controllers().into_iter();
+            let voters = voters.filter(|(id, _)| ![leader, core.node.id].contains(id));
+            join_all(voters.map(async |(id, at)| {
+                let voter = core.peers.node_at(id, at);
+                drop(core.peers.controllers.call(&voter, &request, PROMPT_TIMEOUT).await);
+            }))
+            .await;
+        }
+    }
+
+    /// Notes that a node has asked this one for the metadata, although another leads.
+    pub(super) fn note_asked(self: &Rc<Self>) {
+        let Some(leader) = self.leader().filter(|it| *it != self.core.node.id) else { return };
+        let asked = &self.follower_state.leader_check.asked;
+        if self.is_voter()
+            && self.has_controller()
+            && asked.replace(Some(self.core.rt.now())).is_none()
+        {
+            self.core.rt.spawn("leader-check", Rc::clone(self).check_leader(leader)).detach();
+        }
+    }
+
+    /// Checks the leader until it accepts a connection, another one is elected, or no node asks any more.
+    async fn check_leader(self: Rc<Self>, leader: BrokerId) {
+        let (rt, LeaderCheck { asked, closed }) =
+            (&self.core.rt, &self.follower_state.leader_check);
+        while asked.get().is_some_and(|at| rt.now().since(at) < ASKED_KEPT)
+            && self.leader().is_none_or(|it| it == leader)
+            && !self.core.is_draining()
+        {
+            let next = rt.now() + CHECK_INTERVAL;
+            let is_closed = self.is_closed(leader).await;
+            if closed.replace(is_closed.then(|| (leader, rt.now()))).is_none() && is_closed {
+                logging::warn!(
+                    "this voter cannot open a connection to the active controller, node {leader}, but to \
+                     enough others, so it no longer counts towards that controller's majority; check \
+                     its address, the name service and the firewall"
+                );
+            }
+            rt.sleep_until(next).await;
+            if !is_closed {
+                break;
+            }
+        }
+        asked.set(None);
+        closed.set(None);
+    }
+
+    /// Whether this voter cannot connect to the leader, but to enough other voters to elect another. A fault that
+    /// hits all connections, such as a failed name service, must not end a leadership that nobody could take over.
+    async fn is_closed(&self, leader: BrokerId) -> bool {
+        let timeout = millis(self.core.node.config.controller_quorum_request_timeout_ms);
+        let accepts = async |id: BrokerId| match self.peer(id) {
+            Some(peer) => self.core.peers.controllers.open(&peer, timeout).await.is_ok(),
+            None => false,
+        };
+        let voters: Vec<_> = self.quorum.borrow().voters().ids().collect();
+        let others = voters.iter().filter(|id| ![leader, self.core.node.id].contains(id));
+        let (is_open, others) =
+            join(accepts(leader), join_all(others.map(|id| accepts(*id)))).await;
+        let reached = 1 + others.into_iter().filter(|it| *it).count();
+        !is_open && reached > voters.len() / 2
+    }
+}
+
+/// With the check and the leader's own timeout after it, this is still less than a broker's session.
+const PROMPT_AFTER: Duration = Duration::from_millis(500);
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than a starting broker takes to come back to the same voter.
+const ASKED_KEPT: Duration = Duration::from_secs(15);
