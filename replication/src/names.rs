@@ -7,6 +7,9 @@ pub const NAME_LEN_MAX: usize = 249;
 pub const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
+/// The topic whose leaders are the transaction coordinators.
+pub const TRANSACTIONS: &str = "__transaction_state";
+
 /// The schema registry's topic. Other registries write it as clients, so it is not flagged as internal.
 pub const SCHEMAS: &str = "_schemas";
 

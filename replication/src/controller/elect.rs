@@ -81,10 +81,10 @@ impl Controller {
     /// (`auto.leader.rebalance.enable`). The outcome says whether more may remain.
     pub fn balance_leaders(&mut self, max: usize) -> Decision<bool> {
         let reached = self.reached_brokers();
-        self.elect_where(max, Election::Preferred, |controller, _, partition| {
+        self.elect_where(max, Election::Preferred, |controller, topic, partition| {
             partition.leader.is_some()
                 && !partition.has_preferred_leader()
-                && controller.may_return(partition, &reached)
+                && controller.may_return(topic, partition, &reached)
         })
     }
 
@@ -184,7 +184,8 @@ impl Controller {
             return Err(Rejection::plain(ErrorKind::ElectionNotNeeded));
         }
         // An operator's election need not wait for the probes, but must not be undone by a handover.
-        let is_futile = partition.leader.is_some() && self.is_preferred_unreachable(partition);
+        let is_futile =
+            partition.leader.is_some() && self.is_preferred_unreachable(found.id, partition);
         let record = self.elect(found.id, id, election).filter(|_| !is_futile);
         records.push(record.ok_or_else(|| Rejection::plain(none))?);
         Ok(())

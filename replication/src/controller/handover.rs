@@ -6,6 +6,11 @@
 //!
 //! No single broker's word unseats a leader. A follower's report needs that of a second broker, or the
 //! leader's own request to shrink the ISR.
+//!
+//! A transaction coordinator must also reach every broker, to send it markers. One that reports that it does not
+//! hands over to a replica that reaches more. Markers are not sent through a third broker instead: one that was
+//! stuck on the direct way could arrive later, and end the producer's next transaction. A new coordinator has a
+//! higher epoch, so partitions reject such a marker.
 
 use std::cmp::Reverse;
 
@@ -14,6 +19,7 @@ use lean::SortedMap;
 
 use super::{Controller, Decision};
 use crate::image::{Partition, Topic};
+use crate::names::TRANSACTIONS;
 use crate::reach::ProbeVerdict;
 use crate::record::MetadataRecord;
 
@@ -46,6 +52,53 @@ impl Controller {
             }
         }
         self.decide(records, counts).divisible()
+    }
+
+    /// Elects successors for the transaction coordinators that cannot reach some broker. Returns the number of
+    /// partitions that each has handed over.
+    pub fn hand_over_coordinators(&mut self) -> Decision<SortedMap<BrokerId, usize>> {
+        let (mut records, mut counts) = (Vec::new(), SortedMap::<BrokerId, usize>::new());
+        if let Some(topic) = self.image.topics().named(TRANSACTIONS) {
+            for (id, partition) in topic.partitions() {
+                if let Some(leader) = partition.leader
+                    && let Some(successor) = self.better_coordinator(topic, leader, partition)
+                    && let Some(record) = self.hand_to(successor, topic, id, partition)
+                {
+                    records.push(record);
+                    *counts.entry(leader).or_default() += 1;
+                }
+            }
+        }
+        self.decide(records, counts).divisible()
+    }
+
+    /// A member of the ISR that reaches more brokers than the leader. Enough others must reach it, so that it
+    /// accepts writes and no handover is undone.
+    fn better_coordinator(
+        &self,
+        topic: &Topic,
+        leader: BrokerId,
+        partition: &Partition,
+    ) -> Option<BrokerId> {
+        let lacks =
+            self.verdicts_of(leader).filter(|it| *it == Some(ProbeVerdict::Unreachable)).count();
+        if lacks == 0 {
+            return None;
+        }
+        let would_lack =
+            |id| self.verdicts_of(id).filter(|it| *it != Some(ProbeVerdict::Reached)).count();
+        let would_serve = |to| {
+            let reaches = |it: &&BrokerId| {
+                self.sessions.reach.between(**it, to) == Some(ProbeVerdict::Reached)
+            };
+            partition.isr.iter().filter(reaches).count()
+        };
+        let isr = partition.isr.iter().copied();
+        isr.filter(|it| self.image.brokers().is_active(*it) && !self.sessions.is_doubted(*it))
+            .filter(|it| {
+                would_lack(*it) < lacks && would_serve(*it) + 1 >= self.replicas_needed(topic)
+            })
+            .min_by_key(|it| (would_lack(*it), Reverse(would_serve(*it))))
     }
 
     /// Checks whether the leader wants the ISR `isr` only because its followers cannot reach it.
@@ -101,7 +154,20 @@ impl Controller {
             .filter(|it| partition.isr.contains(it) && !self.sessions.is_doubted(*it))
             .filter(|it| would_serve(*it) > served)
             .min_by_key(|it| Reverse(would_serve(*it)))?;
-        let isr = partition.isr.iter().copied().filter(|it| !is_cut_off(*it, successor)).collect();
+        self.hand_to(successor, topic, id, partition)
+    }
+
+    /// The record that elects a member of the ISR, and removes the members that cannot reach it.
+    fn hand_to(
+        &self,
+        successor: BrokerId,
+        topic: &Topic,
+        id: PartitionId,
+        partition: &Partition,
+    ) -> Option<MetadataRecord> {
+        let is_cut_off =
+            |from| self.sessions.reach.between(from, successor) == Some(ProbeVerdict::Unreachable);
+        let isr = partition.isr.iter().copied().filter(|it| !is_cut_off(*it)).collect();
         let record =
             self.change_among(topic.id, id, &|it| it == successor, |change, _| change.isr(isr))?;
         // The change could also complete a reassignment that removes the successor.

@@ -99,7 +99,7 @@ impl Controller {
         let records = partitions.iter().filter_map(|key| {
             let partition = self.image.topics().partition(key.topic, key.partition)?;
             returning(&self.image, partition).filter(|it| {
-                !self.sessions.is_doubted(*it) && self.may_return(partition, &reached)
+                !self.sessions.is_doubted(*it) && self.may_return(key.topic, partition, &reached)
             })?;
             self.elect(key.topic, key.partition, Election::Preferred)
         });

@@ -3,11 +3,12 @@
 //! The reports are kept in memory only. Every heartbeat repeats them, so a new active controller has
 //! them within one interval. Kafka's brokers and older releases report nothing, and hold nothing back.
 
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, TopicId};
 use lean::SortedMap;
 
 use super::Controller;
 use crate::image::Partition;
+use crate::names::TRANSACTIONS;
 use crate::reach::{ProbeResult, ProbeVerdict, Reachability};
 
 /// The last report of each unfenced broker that has sent this controller a heartbeat.
@@ -123,18 +124,42 @@ impl Controller {
 
     /// Whether the controller may give a partition back to its preferred leader by itself. `reached` is
     /// [`Self::reached_brokers`].
-    pub(super) fn may_return(&self, partition: &Partition, reached: &[BrokerId]) -> bool {
+    pub(super) fn may_return(
+        &self,
+        topic: TopicId,
+        partition: &Partition,
+        reached: &[BrokerId],
+    ) -> bool {
+        let reports = &self.sessions.reach;
+        let reaches_all = |id| {
+            let mut live = self.image.brokers().iter().filter(|it| it.is_active());
+            reports.has_heard(id) && !live.any(|it| reports.misses(id, it.id))
+        };
         partition.replicas.first().is_some_and(|first| {
             reached.binary_search(first).is_ok()
-                && !partition.isr.iter().any(|from| self.sessions.reach.misses(*from, *first))
+                && !partition.isr.iter().any(|from| reports.misses(*from, *first))
+                && (!self.is_of_transactions(topic) || reaches_all(*first))
         })
     }
 
-    /// Whether the preferred leader is unreachable for a member of the ISR.
-    pub(super) fn is_preferred_unreachable(&self, partition: &Partition) -> bool {
+    /// What a broker reports about each of the other live brokers.
+    pub(super) fn verdicts_of(&self, id: BrokerId) -> impl Iterator<Item = Option<ProbeVerdict>> {
+        let others = self.image.brokers().iter().filter(move |it| it.is_active() && it.id != id);
+        others.map(move |it| self.sessions.reach.between(id, it.id))
+    }
+
+    fn is_of_transactions(&self, topic: TopicId) -> bool {
+        self.image.topics().get(topic).is_some_and(|it| *it.name == *TRANSACTIONS)
+    }
+
+    /// Whether the preferred leader is unreachable for a member of the ISR, or would be a transaction coordinator
+    /// that cannot reach some broker.
+    pub(super) fn is_preferred_unreachable(&self, topic: TopicId, partition: &Partition) -> bool {
         partition.replicas.first().is_some_and(|first| {
             let reach = |from: &BrokerId| self.sessions.reach.between(*from, *first);
             partition.isr.iter().any(|from| reach(from) == Some(ProbeVerdict::Unreachable))
+                || self.is_of_transactions(topic)
+                    && self.verdicts_of(*first).any(|it| it == Some(ProbeVerdict::Unreachable))
         })
     }
 }

@@ -47,7 +47,8 @@ pub(crate) async fn balance(active: Rc<ActiveController>) {
     }
 }
 
-/// Replaces the leaders that their followers cannot reach, while the controller is active.
+/// Replaces the leaders that their followers cannot reach, and the transaction coordinators that cannot reach
+/// every broker, while the controller is active.
 pub(crate) async fn hand_over(active: Rc<ActiveController>) {
     let mut checked: Option<(u64, Vec<BrokerId>, Image)> = None;
     loop {
@@ -77,6 +78,19 @@ pub(crate) async fn hand_over(active: Rc<ActiveController>) {
                 partitions,
                 "broker {broker} hands over leaderships, because its followers cannot reach it; they \
                  return when all brokers reach its advertised address"
+            );
+        }
+        let Ok(counts) =
+            active.propose_wide(|controller, _| controller.hand_over_coordinators()).await
+        else {
+            checked = None;
+            continue;
+        };
+        for (broker, partitions) in counts {
+            logging::warn!(
+                partitions,
+                "broker {broker} hands over its transaction coordinators, because it cannot reach every \
+                 broker; they return when it does"
             );
         }
     }

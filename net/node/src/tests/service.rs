@@ -9,11 +9,12 @@ use engine::ids::{BrokerId, CoreId, PartitionId};
 use engine::rt::sim::{Crash, Firewall, NodeId, SimOptions, World};
 use net_core::peer::greeting;
 use net_metrics::{Report, health};
+use replication::names::TRANSACTIONS;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
-use super::replicas::create;
-use super::{fetch, produce};
+use super::replicas::{create, create_named};
+use super::{fetch, produce, transactions};
 use crate::boot::{self, Handle};
 use crate::testing::Client;
 
@@ -225,6 +226,24 @@ fn a_leader_hands_over_although_the_open_connections_of_the_probes_still_work() 
     assert!(leader != 1 && in_sync == 3, "{:?}", three.partition());
     three.world.run_for(SECOND);
     assert_eq!(three.write(leader).0, ErrorCode::NONE);
+}
+
+#[test]
+fn a_transaction_ends_although_its_coordinator_cannot_reach_the_leader() {
+    for firewall in [Firewall::Drops, Firewall::DropsNew] {
+        let three = Three::start_with(2, "2", &["transaction.state.log.num.partitions=1"]);
+        three.at(2, async |client| create_named(client, TRANSACTIONS, &[2, 1, 3], &[]).await);
+        three.world.run_for(SECOND);
+        let producer = three.at(2, async |client| transactions::init(client, "id").await);
+        let written =
+            three.at(1, async move |it| transactions::write(it, 12, "id", producer, 0, &[0]).await);
+        assert_eq!(written, [ErrorCode::NONE]);
+        three.world.close_port(three.machine(2), three.machine(1), 9092, firewall);
+        three.at(2, async move |client| transactions::end(client, 5, "id", producer, true).await);
+        three.until("the transaction ends", 30, |it| {
+            it.at(1, async |client| transactions::stable_from(client, 0, 0).await).0 > 1
+        });
+    }
 }
 
 #[test]

@@ -71,7 +71,7 @@ impl Run {
     }
 
     /// Lowers the demand for a fault of these pods. If it is `one_sided`, a pod may keep its leaderships
-    /// although it cannot exchange markers with some other pod.
+    /// although some other pod cannot verify transactions with its coordinators.
     fn hit(&mut self, pods: &[usize], is_one_sided: bool) {
         self.episode.hit.extend(pods.iter().copied());
         match self.demand.as_ref().filter(|_| self.episode.hit.len() == 1) {

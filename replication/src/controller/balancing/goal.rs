@@ -16,6 +16,7 @@ use crate::controller::notes::Note;
 use crate::controller::{Decision, activate};
 use crate::image::{ConfigResource, Image};
 use crate::names::SCHEMAS;
+use crate::names::TRANSACTIONS;
 
 /// A reason to move replicas that somebody has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,5 +211,4 @@ pub fn model(image: &Image, config: &Config) -> Cluster {
 }
 
 const OFFSETS: &str = "__consumer_offsets";
-const TRANSACTIONS: &str = "__transaction_state";
 const SHARE_STATE: &str = "__share_group_state";

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::cores::PartitionKey;
+use crate::names::TRANSACTIONS;
 use crate::reach::ProbeVerdict::{Pending, Reached, Unreachable};
 use crate::reach::{ProbeResult, ProbeVerdict, Reachability};
 
@@ -155,4 +156,29 @@ fn leadership_comes_to_rest_whichever_links_are_cut() {
         let leaders = [(); 4].map(|()| world.settle());
         assert!(leaders[0].is_some() && leaders[1..] == [leaders[1]; 3], "{cuts:b}: {leaders:?}");
     }
+}
+
+#[test]
+fn a_transaction_coordinator_hands_over_until_it_reaches_every_broker() {
+    let mut world = World::connected("2");
+    world.create(vec![assigned(TRANSACTIONS, &[(0, &[1, 2, 3])])]);
+    let settle = |world: &mut World| {
+        let key = PartitionKey { topic: world.topic_id(TRANSACTIONS), partition: PartitionId(0) };
+        let elected = world.controller.elect_preferred(&[key]).records.len()
+            + world.controller.balance_leaders(9).records.len()
+            + world.controller.hand_over_coordinators().records.len();
+        assert!(elected <= 1, "one election has undone another");
+        world.partition(TRANSACTIONS, 0).leader.map(|id| id.0)
+    };
+    world.probed(1, &[(2, Unreachable)]);
+    world.probed(3, &[(2, Pending)]);
+    assert_eq!(settle(&mut world), Some(1), "broker 2 may hang, so no other would do better");
+    world.probed(3, &[]);
+    assert_eq!([settle(&mut world), settle(&mut world)], [Some(3); 2]);
+    assert_eq!((world.partition(TRANSACTIONS, 0).isr.len(), world.settle()), (3, Some(1)));
+    assert!(world.controller.elect_leaders(ElectionKind::Preferred, None).records.is_empty());
+    world.probed(1, &[(2, Pending)]);
+    assert_eq!(settle(&mut world), Some(3));
+    world.probed(1, &[]);
+    assert_eq!(settle(&mut world), Some(1));
 }

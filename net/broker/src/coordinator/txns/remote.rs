@@ -41,7 +41,14 @@ pub(super) async fn write_markers(
     });
     let message = WriteTxnMarkersRequest { markers: markers.collect() };
     let peers = &core.broker.peers.markers;
-    let frame = send_request(core, peers, BrokerId(request.broker), &message, MARKERS_MAX).await?;
+    let broker = BrokerId(request.broker);
+    let Some(frame) = send_request(core, peers, broker, &message, MARKERS_MAX).await else {
+        // The controller replaces a coordinator only if the probe fails too, whose old connection may still work.
+        if peers.failed_to_open(&core.broker.peers.broker_endpoint(broker)?).is_some() {
+            core.node.checks.probes.reaches.note_connecting(broker);
+        }
+        return None;
+    };
     let response = read::<WriteTxnMarkersResponse<'_>>(&frame)?;
     Some(request.markers.iter().map(|marker| outcomes(marker, &response)).collect())
 }

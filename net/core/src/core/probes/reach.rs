@@ -39,7 +39,7 @@ impl ProbeResults {
         self.state().probed.contains_key(&(broker, epoch))
     }
 
-    /// Notes that a fetcher begins to connect to a broker.
+    /// Notes that a fetcher begins to connect to a broker, or that a transaction coordinator has failed to.
     pub fn note_connecting(&self, broker: BrokerId) {
         self.state().connecting.insert(broker);
     }
