@@ -20,6 +20,7 @@ pub mod error;
 pub mod error_code;
 pub mod frame;
 pub mod header;
+mod history_conflict;
 pub mod list;
 pub mod mirror;
 pub mod mirror_facts;
