@@ -24,6 +24,7 @@ use crate::testing::Client;
 mod addresses;
 mod defaults;
 mod histories;
+mod hold;
 mod slips;
 
 thread_local! {
@@ -31,7 +32,7 @@ thread_local! {
     static SERVING: RefCell<[Option<Rc<ApiCore>>; MACHINES]> = RefCell::default();
 }
 
-const MACHINES: usize = 4;
+const MACHINES: usize = 5;
 const CLUSTER: &str = "odradek.cluster=true";
 
 struct Machines {

@@ -493,6 +493,14 @@ wire! {
         leader_end: i64,
         node: i32,
         node_end: i64,
+        /// The number of voters in the node's history, if it is one of them.
+        node_voters: i32 [0.., tag 0],
+        /// The epoch of the node's last committed batch.
+        node_epoch: i32 [0.., tag 1],
+        /// The timestamp of that batch.
+        node_ms: i64 [0.., tag 2],
+        /// The leader fences its brokers, because its history is proven to be the stale one.
+        is_leader_stale: bool [0.., tag 3],
     }
 
     /// A replica of the metadata log. Only the leader knows its progress.
@@ -518,6 +526,8 @@ wire! {
         hidden_topics: i32,
         /// Nodes join by `--join`, and the controller gives them votes and replicas by itself.
         is_joinable: bool,
+        /// For how much longer retention and compaction are on hold.
+        retention_hold_ms: i64 [0.., tag 0],
     }
 
     /// A node in the metadata.
@@ -691,27 +701,6 @@ wire! {
         offset: i64,
         /// The partition's owner, as an index into `members`.
         member: i32 = -1,
-    }
-}
-
-impl HistoryConflict {
-    /// The conflict in the words of the logs and of `odradek status`.
-    #[must_use]
-    pub fn describe(&self) -> String {
-        let Self { leader, leader_end, node, node_end } = *self;
-        let theirs =
-            if leader_end < 0 { String::new() } else { format!(" up to offset {leader_end}") };
-        format!(
-            "node {node} has another history than its cluster: it has committed metadata up to offset \
-             {node_end}, and the active controller, node {leader}, other metadata{theirs}. What clients \
-             write to one history is missing in the other"
-        )
-    }
-
-    /// The advice for the operator. It prefers neither side, because a log also grows while its cluster is idle.
-    #[must_use]
-    pub fn remedy(&self) -> &'static str {
-        "stop the producers, keep the disks of all nodes, and choose a history by \"Two histories\" in the manual"
     }
 }
 
