@@ -82,8 +82,8 @@ pub(crate) use appender::FlushPolicy;
 use capture::{Changes, IndexMemory};
 use clean::Compaction;
 pub use clean::{
-    Cleaner, CleanerBudget, CleanerLimits, CompactionBounds, CompactionOutcome, DirtyLog,
-    SharedRate, Throttle,
+    Cleaner, CleanerBudget, CleanerLimits, CompactionBounds, CompactionOutcome, CompactionReport,
+    DirtyLog, SharedRate, Throttle,
 };
 use close::SideFiles;
 use dir_move::CurrentDirMove;

@@ -12,7 +12,7 @@ use super::follow::Restart;
 use super::unfinished::Unfinished;
 use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::CompactionBounds;
+use crate::log::{CompactionBounds, CompactionReport};
 use crate::rt::Instant;
 
 impl Partition {
@@ -34,6 +34,18 @@ impl Partition {
     #[must_use]
     pub fn last_removal(&self) -> Instant {
         self.log.compaction.last_removal()
+    }
+
+    /// What a replica that copies this log is told with the records.
+    #[must_use]
+    pub fn compaction_report(&self) -> CompactionReport {
+        CompactionReport { bounds: self.compacted(), last_removal: self.last_removal() }
+    }
+
+    /// Makes compaction keep all tombstones and markers for a while, because another replica is repaired from this
+    /// one. Any removal would make that repair begin again.
+    pub fn keep_removals_for_repair(&self) {
+        self.log.compaction.keep_until(self.cx.rt.now() + REPAIR_PAUSE_MAX);
     }
 
     /// Makes compaction keep the tombstones and markers from this offset on, also in a pass that has begun.
@@ -178,6 +190,8 @@ impl Partition {
         self.begin_pending_role();
         self.check_following(epoch)?;
         self.note_copy(None);
+        // The new copy may lack the tombstones of records that another replica's repair has read from this one.
+        self.log.compaction.note_removal(self.cx.rt.now());
         let unfinished = Unfinished::begin(&self.log, "a truncation");
         let truncated = self.log.truncate_outdated().await;
         unfinished.done();
@@ -192,6 +206,8 @@ impl Partition {
     }
 }
 
+/// How long a repair may pause between two fetches, as under a throttle.
+const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The rate at which a disk is assumed to fill at most, so that one with much room is seldom asked.
 const FASTEST_BYTES_PER_MS: u64 = 2 << 20;
 /// The shortest pause between two checks of the free space.

@@ -58,7 +58,7 @@ use lean::{Sort, SortedMap};
 
 pub use crate::batch::validate::Origin;
 pub use crate::error::MirrorRole;
-pub use crate::log::{CompactionBounds, EpochEnd, RecoveryReport};
+pub use crate::log::{CompactionBounds, CompactionReport, EpochEnd, RecoveryReport};
 pub use crate::producer::ActiveProducer;
 pub use append::{Acks, AppendOptions, AppendedRecords};
 pub use core_move::{FlushProof, PartitionCoreMove};

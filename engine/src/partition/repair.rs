@@ -11,7 +11,7 @@ use crate::batch::ReadRange;
 use crate::batch::header::BatchHeader;
 use crate::error::{FollowError, LogError, ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{OtherReplicas, RepairResponse, Throttle, UnconfirmedBatch};
+use crate::log::{CompactionReport, OtherReplicas, RepairResponse, Throttle, UnconfirmedBatch};
 
 impl Partition {
     /// Whether damage is known or suspected.
@@ -309,6 +309,10 @@ impl OtherReplicas for WithStore<'_> {
                 }
             }
         })
+    }
+
+    fn compaction(&self, replica: usize) -> Option<CompactionReport> {
+        (replica < self.replicas.count()).then(|| self.replicas.compaction(replica))?
     }
 
     fn store_failure(&self) -> Option<String> {

@@ -18,7 +18,7 @@ use super::super::site::Site;
 use super::super::truncate::remove_if_there;
 use crate::error::LogError;
 use crate::ids::Offset;
-use crate::rt::{DirEntry, OpenMode};
+use crate::rt::{DirEntry, Instant, OpenMode};
 
 /// Upper bounds of what compaction has done to a log, on this replica or on the replicas from which it was copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +58,15 @@ impl CompactionBounds {
             removed_below: self.removed_below.min(end),
         }
     }
+}
+
+/// What a replica tells those that copy its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionReport {
+    /// How far compaction has changed the log.
+    pub bounds: CompactionBounds,
+    /// When a tombstone or a marker was last removed, by that replica's clock. Others only notice that it changes.
+    pub last_removal: Instant,
 }
 
 /// What the file records.

@@ -16,7 +16,7 @@
 //! when a tombstone's delete horizon has passed.
 //!
 //! A log records [how far it has removed tombstones and markers](bounds), because a replica that has missed
-//! one must copy the log again. It keeps those that followers which catch up still need.
+//! one must copy the log again. It keeps those that followers which catch up, and repairs, still need.
 //!
 //! Removing or replacing closed segments takes the log's `segments.lock`, which does not block
 //! appends.
@@ -36,8 +36,8 @@ mod txns;
 
 use std::rc::Rc;
 
-pub use bounds::CompactionBounds;
 pub(super) use bounds::Progress;
+pub use bounds::{CompactionBounds, CompactionReport};
 pub use shared::{CleanerBudget, SharedRate};
 pub(crate) use state::Compaction;
 pub use throttle::{Cleaner, CleanerLimits, Throttle};

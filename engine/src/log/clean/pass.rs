@@ -240,8 +240,11 @@ impl<'a> Pass<'a> {
         }
         let fresh = sink.finish().await?;
         self.record_bounds().await?;
-        // A follower may have begun to catch up meanwhile.
-        if self.removed_below.is_some_and(|end| !self.log.compaction.may_remove_below(end)) {
+        // A follower or a repair may have begun to copy the log meanwhile.
+        if self
+            .removed_below
+            .is_some_and(|end| !self.log.compaction.may_remove_below(end, cx.rt.now()))
+        {
             return Err(LogError::Retry);
         }
         // A scrub may have found an index wrong meanwhile, so that aborted records have superseded committed ones.
@@ -278,7 +281,7 @@ impl<'a> Pass<'a> {
         let control = view.attributes.is_control();
         let horizon_passed = view.attributes.has_delete_horizon()
             && view.base_timestamp <= self.now_ms
-            && self.log.compaction.may_remove_below(view.next_offset());
+            && self.log.compaction.may_remove_below(view.next_offset(), self.log.site.cx.rt.now());
         let (mut rules, mut ended) = (
             SiftRules {
                 keep_empty: last || self.is_producers_last(&view),

@@ -21,6 +21,8 @@ pub(crate) struct Compaction {
     last_removal: Cell<Instant>,
     /// Tombstones and markers from this offset on are kept for followers that catch up.
     kept_from: Cell<Option<Offset>>,
+    /// All tombstones and markers are kept until then, for another replica's repair.
+    kept_until: Cell<Instant>,
     /// The leader epoch in which a follower copies compacted records, and when it last did.
     copy: Cell<Option<(LeaderEpoch, Instant)>>,
     /// Whether segments were set aside that are to be deleted after such a copy.
@@ -100,7 +102,7 @@ impl Compaction {
     }
 
     /// Call this in the step in which readers lose a tombstone or a marker.
-    pub(in crate::log) fn note_removal(&self, now: Instant) {
+    pub(crate) fn note_removal(&self, now: Instant) {
         self.last_removal.set(now);
     }
 
@@ -108,9 +110,13 @@ impl Compaction {
         self.kept_from.set(offset);
     }
 
+    pub(crate) fn keep_until(&self, until: Instant) {
+        self.kept_until.set(until);
+    }
+
     /// Whether the tombstones and markers below `end` may be removed once their delete horizon has passed.
-    pub(super) fn may_remove_below(&self, end: Offset) -> bool {
-        self.kept_from.get().is_none_or(|kept| end <= kept)
+    pub(super) fn may_remove_below(&self, end: Offset, now: Instant) -> bool {
+        now >= self.kept_until.get() && self.kept_from.get().is_none_or(|kept| end <= kept)
     }
 
     pub(crate) fn copy(&self) -> Option<(LeaderEpoch, Instant)> {

@@ -5,6 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use futures_util::future::LocalBoxFuture;
 
+use super::super::CompactionReport;
 use super::Repairer;
 use crate::batch::header::BatchHeader;
 use crate::batch::legacy::{stored_checksum_holds, stored_header};
@@ -23,6 +24,12 @@ pub trait OtherReplicas {
         from: Offset,
         uncommitted: bool,
     ) -> LocalBoxFuture<'_, RepairResponse>;
+
+    /// What a replica has said of its compaction with the last batches that it sent. Apache Kafka and older releases
+    /// say nothing.
+    fn compaction(&self, _replica: usize) -> Option<CompactionReport> {
+        None
+    }
 
     /// Whether records count as lost only once the object store has been searched for them.
     fn waits_for_store(&self) -> bool {

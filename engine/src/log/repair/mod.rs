@@ -202,9 +202,11 @@ impl Log {
         recover::is_doubtful_gap(self.config().cleanup_policy.compact, next, base)
     }
 
-    /// Whether compaction may have removed the records at `offset`.
+    /// Whether compaction may have removed the records at `offset`, here or on the replica that they came from.
     pub(super) fn may_lack(&self, offset: i64) -> bool {
-        self.config().cleanup_policy.compact || self.compaction.has_cleaned(offset)
+        self.config().cleanup_policy.compact
+            || self.compaction.has_cleaned(offset)
+            || offset < self.compaction.bounds().compacted_below.0
     }
 }
 
@@ -264,21 +266,69 @@ impl Repairer<'_> {
         self.log.check_open()?;
         self.retry_unreadable().await;
         if self.log.config().cleanup_policy.compact && replicas.count() > 0 {
-            self.refetch_whole(replicas).await?;
+            self.refetch_whole(replicas, i64::MAX).await?;
         } else {
-            self.log.repair.marks.set_must_refetch(false);
-            for segment in self.segments_with_holes() {
-                // A gap is accepted only after the replay has reached its segment.
-                let has_gap = segment.health.holes().iter().any(|hole| !hole.is_certain);
-                if has_gap && self.log.repair.awaits_replay(segment.base) {
-                    self.replay_marked().await?;
-                }
-                self.patch(&segment, replicas).await?;
-            }
+            self.repair_ranges(replicas).await?;
         }
         self.replay_marked().await?;
         self.save_marks().await?;
         self.check_store_searched(replicas)
+    }
+
+    /// Fills the holes one by one. If the topic was compacted earlier, the part from which tombstones or markers were
+    /// removed comes from one replica, provided that one can supply it.
+    async fn repair_ranges(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        let (marks, log_start) = (&self.log.repair.marks, self.log.log_start());
+        let mut may_refetch = replicas.count() > 0 && !self.log.is_tiered();
+        if may_refetch && marks.must_refetch() && log_start < self.removed_below(replicas) {
+            may_refetch = self.refetch_compacted_part(replicas).await?;
+        } else {
+            marks.set_must_refetch(false);
+        }
+        for segment in self.segments_with_holes() {
+            if !self.log.segments.contains(&segment) {
+                continue;
+            }
+            // A gap is accepted only after the replay has reached its segment.
+            let holes = segment.health.holes();
+            if holes.iter().any(|it| !it.is_certain) && self.log.repair.awaits_replay(segment.base)
+            {
+                self.replay_marked().await?;
+            }
+            // The responses also tell what the other replicas have removed.
+            let can_patch = self.can_patch(&segment, replicas).await;
+            let below = self.removed_below(replicas);
+            let is_in_part =
+                |it: &Hole| it.offsets.start.max(log_start) < it.offsets.end.min(below);
+            if may_refetch && holes.iter().any(is_in_part) {
+                if self.refetch_compacted_part(replicas).await? {
+                    continue;
+                }
+                // Retention may have deleted that part's start elsewhere, so waiting might never help. A deleted
+                // key that reappears is better than records that cannot be read.
+                may_refetch = false;
+                marks.set_must_refetch(false);
+            }
+            if can_patch {
+                self.rewrite(&segment, Some(replicas), None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The offset below which this replica, or one that has responded, may have removed tombstones or markers.
+    fn removed_below(&self, replicas: &dyn OtherReplicas) -> i64 {
+        let others = (0..replicas.count()).filter_map(|replica| replicas.compaction(replica));
+        let own = self.log.compaction.bounds();
+        others.fold(own, |bounds, other| bounds.max(other.bounds)).removed_below.0
+    }
+
+    /// Returns false if no replica can supply that part, or the disk has no room for a second copy.
+    async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
+        match self.refetch_whole(replicas, self.removed_below(replicas)).await {
+            Err(error) if error.lacks_room() => Ok(false),
+            refetched => refetched,
+        }
     }
 
     /// Fails if the object store may have records that are still missing.

@@ -57,7 +57,14 @@ impl Repairer<'_> {
         segment: &Rc<Segment>,
         replicas: &dyn OtherReplicas,
     ) -> Result<(), LogError> {
-        // Rewrite the segment only if at least one hole can be filled.
+        match self.can_patch(segment, replicas).await {
+            true => self.rewrite(segment, Some(replicas), None).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Whether at least one hole of a segment can be filled.
+    pub(super) async fn can_patch(&self, segment: &Segment, replicas: &dyn OtherReplicas) -> bool {
         for hole in segment.health.holes() {
             let wanted = self.wanted(hole.offsets.clone());
             let may_be_empty = self.may_be_empty(&hole);
@@ -66,10 +73,10 @@ impl Repairer<'_> {
             if wanted.offsets.is_empty()
                 || wanted.fetch_from_any(replicas, may_be_empty).await.is_some_and(helps)
             {
-                return self.rewrite(segment, Some(replicas), None).await;
+                return true;
             }
         }
-        Ok(())
+        false
     }
 
     /// Whether a hole may pass for a gap without any replica's word for it.
@@ -248,31 +255,38 @@ impl Repairer<'_> {
         Ok(true)
     }
 
-    /// Replaces all closed segments of a compacted log with those of one replica. Replicas compact at different
-    /// times, so a mixture could keep a record whose tombstone the other replica has removed.
-    pub(super) async fn refetch_whole(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+    /// Replaces the segments of a compacted log that begin `below` an offset with those of one replica. Replicas
+    /// compact at different times, so a mixture could keep a record whose tombstone the other replica has removed.
+    /// Returns false if no replica can supply all of them.
+    pub(super) async fn refetch_whole(
+        &self,
+        replicas: &dyn OtherReplicas,
+        below: i64,
+    ) -> Result<bool, LogError> {
         let damaged = self.segments_with_holes().pop();
         if damaged.is_none() && !self.log.repair.marks.must_refetch() {
-            return Ok(());
+            return Ok(true);
         }
         // A follower's active segment may hold records that its leader had already compacted.
         if !self.log.repair.marks.must_refetch() || self.log.active().health.has_holes() {
-            self.close_segment(&self.log.active()).await?;
+            if self.log.active().base < below {
+                self.close_segment(&self.log.active()).await?;
+            }
             self.log.repair.marks.set_must_refetch(true);
         }
         let through = damaged.map_or(i64::MIN, |it| it.base).max(self.log.high_watermark.get() - 1);
         let mut old = self.log.segments.starting_at(self.log.log_start());
         old.pop();
-        old.retain(|segment| segment.base <= through);
+        old.retain(|segment| segment.base <= through && segment.base < below);
         for replica in 0..replicas.count() {
             let swapped = self.refetch_from(&old, (replicas, replica)).await;
             self.clean_up(&old, &swapped).await;
             if swapped? {
                 self.log.repair.marks.set_must_refetch(false);
-                break;
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Refetches the `old` segments from one replica. Returns false if it cannot supply all of
@@ -293,7 +307,7 @@ impl Repairer<'_> {
             }
         }
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
-        let mut staged = Vec::new();
+        let (mut staged, mut first_removal) = (Vec::new(), None);
         for segment in old {
             let offsets =
                 segment.base..self.log.segments.next_base(segment).ok_or(LogError::Retry)?;
@@ -304,6 +318,11 @@ impl Repairer<'_> {
                 let Some(piece) = wanted.fetch_from(replicas, replica).await else {
                     return Ok(false);
                 };
+                let removal = replicas.compaction(replica).map(|it| it.last_removal);
+                if *first_removal.get_or_insert(removal) != removal {
+                    // The copy may have a record whose tombstone or marker that replica has removed since.
+                    return Ok(false);
+                }
                 let (began, before) = (cx.rt.now(), rewrite.fetched_bytes);
                 let replay = |batch: &BatchView<'_>| {
                     aborted.extend(producers.replay(batch, cx.rt.wall_ms()).unwrap_or_default());

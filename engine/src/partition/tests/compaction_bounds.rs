@@ -25,7 +25,7 @@ use crate::partition::*;
 use crate::rt::sim::{Crash, DiskOptions, SimOptions, World};
 use crate::rt::{Rt, sim};
 
-fn config() -> TopicConfig {
+pub(super) fn config() -> TopicConfig {
     TopicConfig {
         cleanup_policy: CleanupPolicy { compact: true, delete: false },
         segment_bytes: 10_000,
@@ -36,7 +36,7 @@ fn config() -> TopicConfig {
     }
 }
 
-async fn put(partition: &Rc<Partition>, keys: &str) {
+pub(super) async fn put(partition: &Rc<Partition>, keys: &str) {
     for letter in keys.bytes() {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let key = [letter.to_ascii_lowercase(); 3_000];
@@ -47,7 +47,7 @@ async fn put(partition: &Rc<Partition>, keys: &str) {
 }
 
 /// Appends the keys, and runs a pass. Returns the number of removed records.
-async fn compact_after(rt: &Rt, partition: &Rc<Partition>, keys: &str) -> u64 {
+pub(super) async fn compact_after(rt: &Rt, partition: &Rc<Partition>, keys: &str) -> u64 {
     put(partition, keys).await;
     let dirty_log = partition.dirty_log(2_000).await.expect("readable").expect("due");
     let cleaner = Cleaner::new(rt, CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 });

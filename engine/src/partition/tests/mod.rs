@@ -8,6 +8,7 @@ mod bounds;
 mod checkpoint;
 mod compaction;
 mod compaction_bounds;
+mod compaction_repairs;
 mod compaction_rules;
 mod compaction_txns;
 mod damage;

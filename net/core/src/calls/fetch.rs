@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::buf::Slice;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::partition::{AbortedTxn, CompactionBounds, EpochEnd, Offsets, ReadBound};
+use engine::partition::{AbortedTxn, CompactionReport, EpochEnd, Offsets, ReadBound};
 use replication::cores::PartitionKey;
 use smallvec::SmallVec;
 use wire::error_code::ErrorCode;
@@ -20,6 +20,8 @@ pub struct FetchCall {
     pub rack: Option<Arc<str>>,
     /// Whether a follower may serve the fetch.
     pub from_followers: bool,
+    /// Whether another node repairs its replica by this fetch.
+    pub is_repair: bool,
     pub step: FetchStep,
 }
 
@@ -115,8 +117,8 @@ pub struct PartitionRead {
     /// The preferred read replica: nearer to the consumer, and has the fetch offset.
     pub preferred_read_replica: Option<BrokerId>,
     pub source: Source,
-    /// Only for a follower that lags behind in a compacted log. It is boxed because it is rare.
-    pub compacted: Option<Box<CompactionBounds>>,
+    /// Only for a follower that lags behind in a compacted log, or a repair of one. It is boxed because it is rare.
+    pub compacted: Option<Box<CompactionReport>>,
 }
 
 /// Where the records at the fetch offset are.

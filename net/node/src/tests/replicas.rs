@@ -320,6 +320,26 @@ fn a_follower_that_begins_behind_the_remote_segments_of_a_once_compacted_log_may
     assert!(continued.2 > 0 && continued.3 == (-1, -1), "{continued:?}");
 }
 
+#[test]
+fn only_a_repair_learns_what_a_compacted_log_has_removed() {
+    let (node, _, topic) = led_here(1, &[], &[("cleanup.policy", "compact")]);
+    node.run(move |rt, addr| async move {
+        let mut replica = replica(&rt, addr, -1, topic).await;
+        // A consumer cannot hold tombstones back.
+        for (id, is_repair, is_told) in [(-2, true, true), (-2, false, false), (-1, true, false)] {
+            replica.id = id;
+            let request = FetchRequest { is_repair, ..replica.request(0, -1, 0) };
+            let told = replica.client.call(ApiKey::Fetch, 17, &request, |cur| {
+                let response = FetchResponse::decode(cur, 17).expect("a response");
+                let topic = response.responses.first().expect("one topic");
+                let data = topic.partitions.first().expect("one partition");
+                (data.error_code, data.removed_below == 0, data.last_removal != 0)
+            });
+            assert_eq!(told.await.expect("a response"), (0, is_told, is_told), "{id} {is_repair}");
+        }
+    });
+}
+
 pub(super) async fn delete_before(client: &mut Client, offset: i64, timeout_ms: i32) -> ErrorCode {
     let part = DeleteRecordsPartition { partition_index: 0, offset };
     let topic = DeleteRecordsTopic { name: "t", partitions: vec![part].into() };

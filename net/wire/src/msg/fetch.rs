@@ -48,6 +48,9 @@ wire! {
         /// An Odradek extension for repairs: lets [`DEBUGGING_REPLICA`] read beyond the high
         /// watermark.
         to_log_end: bool [12.., tag 1000, ignorable],
+        /// An Odradek extension: a damaged replica is repaired by this fetch. A compacted log then keeps its
+        /// tombstones and markers for a while, and the response says what it has removed.
+        is_repair: bool [12.., tag 1001, ignorable],
     }
 
     /// The replica that sends the fetch.
@@ -146,6 +149,8 @@ wire! {
         removed_below: i64 [12.., tag 1000, ignorable] = -1,
         /// Sent with `removed_below`: only records below this offset have made compaction remove others.
         compacted_below: i64 [12.., tag 1001, ignorable] = -1,
+        /// Sent with `removed_below`: a number that changes whenever tombstones or markers are removed.
+        last_removal: i64 [12.., tag 1002, ignorable],
     }
 
     /// Where the fetcher's log diverges from the leader's: the leader's largest epoch that is not above the

@@ -132,17 +132,21 @@ fn read_cached(core: &ApiCore, call: &FetchCall, found: &mut FetchedParts) -> Ve
 /// Runs the reads concurrently, up to a limit. It must begin in the step that has checked their partitions.
 async fn read_from_disk(core: &ApiCore, reads: Vec<DiskRead>, found: &mut FetchedParts) {
     let state = |it: &Partition| (it.leader_epoch(), it.last_removal(), it.compacted());
-    let checked: Vec<_> = reads.iter().map(|(slot, it, _)| (*slot, state(it))).collect();
-    let running =
-        reads.into_iter().zip(&checked).map(|((_, partition, spec), (_, before))| async move {
+    let is_told = |slot: usize| found[slot].as_ref().is_ok_and(|it| it.compacted.is_some());
+    let checked: Vec<_> =
+        reads.iter().map(|(slot, it, _)| (*slot, state(it), is_told(*slot))).collect();
+    let running = reads.into_iter().zip(&checked).map(
+        |((_, partition, spec), (_, before, is_told))| async move {
             // The log may have been truncated while this read waited for its turn.
             if partition.leader_epoch() != before.0 {
                 return None;
             }
             let read = partition.read_ready(spec).await;
-            // What a follower was told of compaction must hold for the records that it gets.
-            (spec.up_to != ReadBound::LogEnd || state(&partition) == *before).then_some(read)
-        });
+            // What a replica was told of compaction must hold for the records that it gets.
+            let is_replica = *is_told || spec.up_to == ReadBound::LogEnd;
+            (!is_replica || state(&partition) == *before).then_some(read)
+        },
+    );
     run_limited(running, |at, outcome| {
         let result = &mut found[checked[at].0];
         let Some(mut outcome) = outcome else {
@@ -211,6 +215,9 @@ pub(super) fn locate_and_track_follower(
         // return a retriable error instead of OFFSET_OUT_OF_RANGE.
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
+    if call.is_repair {
+        note_repair(&partition, found);
+    }
     if let Some(rack) = &call.rack {
         found.preferred_read_replica = core.broker.isr.preferred_read_replica(core, part, rack);
         if found.preferred_read_replica.is_some() {
@@ -232,6 +239,15 @@ fn lags_in_compacted_log(partition: &Partition, from: Offset) -> bool {
         || from < partition.offsets().high_watermark && partition.is_compacted()
 }
 
+/// Lets a repair copy a compacted log without missing a tombstone or a marker.
+#[cold]
+fn note_repair(partition: &Partition, found: &mut PartitionRead) {
+    if partition.is_compacted() {
+        partition.keep_removals_for_repair();
+        found.compacted = Some(Box::new(partition.compaction_report()));
+    }
+}
+
 /// Whether a follower may continue its log. If not, `found` makes it copy the log again.
 #[cold]
 fn may_continue(
@@ -241,7 +257,7 @@ fn may_continue(
     partition: &Partition,
     found: &mut PartitionRead,
 ) -> Result<bool, ErrorCode> {
-    found.compacted = Some(Box::new(partition.compacted()));
+    found.compacted = Some(Box::new(partition.compaction_report()));
     match core.broker.isr.admit(core, part, replica, partition, &core.image()) {
         Admission::Continue => Ok(true),
         Admission::Wait => Err(ErrorCode::OFFSET_NOT_AVAILABLE),

@@ -61,6 +61,8 @@ pub(super) struct Plan {
     pub(super) rack: Option<Arc<str>>,
     /// Whether this broker may serve the fetch as a follower.
     pub(super) from_followers: bool,
+    /// Whether another node repairs its replica by this fetch.
+    is_repair: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,
@@ -155,6 +157,7 @@ impl Request {
         plan.replica = replica;
         plan.rack = rack(cx, replica, request.rack_id);
         plan.from_followers = plan.rack.is_some() || id == DEBUGGING_REPLICA;
+        plan.is_repair = is_node && request.is_repair;
         plan.min_bytes = size(request.min_bytes).min(max_bytes);
         plan.max_bytes = max_bytes;
         plan.max_wait = millis(request.max_wait_ms.into()).min(MAX_WAIT);
@@ -241,6 +244,7 @@ impl Plan {
             replica: None,
             rack: None,
             from_followers: false,
+            is_repair: false,
             min_bytes: 0,
             max_bytes: 0,
             max_wait: Duration::ZERO,
@@ -427,7 +431,8 @@ impl Plan {
     #[inline]
     pub(super) fn call(&self, parts: Parts<FetchPart>, step: FetchStep) -> FetchCall {
         let (rack, from_followers) = (self.rack.clone(), self.from_followers);
-        FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }
+        let Self { bound, replica, is_repair, .. } = *self;
+        FetchCall { parts, bound, replica, rack, from_followers, is_repair, step }
     }
 
     /// For each partition, the error that keeps it from its owner core, or else an empty result.

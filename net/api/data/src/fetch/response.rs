@@ -308,8 +308,10 @@ impl<'a> Assembly<'a> {
             preferred_read_replica: found.preferred_read_replica.map_or(-1, |replica| replica.0),
             aborted_transactions: self.read_committed.then(|| aborted.collect()),
             records,
-            removed_below: found.compacted.as_ref().map_or(-1, |it| it.removed_below.0),
-            compacted_below: found.compacted.as_ref().map_or(-1, |it| it.compacted_below.0),
+            removed_below: found.compacted.as_ref().map_or(-1, |it| it.bounds.removed_below.0),
+            compacted_below: found.compacted.as_ref().map_or(-1, |it| it.bounds.compacted_below.0),
+            last_removal: (found.compacted.as_ref())
+                .map_or(0, |it| it.last_removal.as_nanos().cast_signed()),
             ..blank
         }
     }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use engine::buf::FramePool;
 use engine::ids::{BrokerId, Offset};
-use engine::log::{OtherReplicas, RepairResponse};
+use engine::log::{CompactionBounds, CompactionReport, OtherReplicas, RepairResponse};
 use engine::partition::Partition;
+use engine::rt::Instant;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use lean::Sort;
@@ -20,7 +21,8 @@ use net_core::peer::{Channel, ChannelOptions};
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{
-    DEBUGGING_REPLICA, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ReplicaState,
+    DEBUGGING_REPLICA, FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
+    ReplicaState,
 };
 use wire::primitives::Records;
 
@@ -44,6 +46,7 @@ struct Replica {
     channel: RefCell<Option<Rc<Channel>>>,
     last: RefCell<Response>,
     bytes: Cell<u64>,
+    compaction: Cell<Option<CompactionReport>>,
 }
 
 pub(super) struct Replicas<'a> {
@@ -69,7 +72,8 @@ impl<'a> Replicas<'a> {
         ids.cold_sort_by_key(|id| (!state.isr.contains(id), state.leader == Some(*id)));
         let replica = |id| {
             let last = RefCell::new(Response::NotFetched);
-            Replica { id, channel: RefCell::default(), last, bytes: Cell::new(0) }
+            let (channel, bytes, compaction) = Default::default();
+            Replica { id, channel, last, bytes, compaction }
         };
         Some(Self { core, key, partition, others: ids.into_iter().map(replica).collect() })
     }
@@ -194,6 +198,8 @@ impl<'a> Replicas<'a> {
             max_bytes,
             topics: vec![topic].into(),
             to_log_end: uncommitted,
+            // A comparison of leader epochs needs no tombstones.
+            is_repair: self.partition.needs_repair(),
             ..FetchRequest::default()
         };
         match version < REPLICA_STATE {
@@ -207,6 +213,9 @@ impl<'a> Replicas<'a> {
             channel.call(&request, RESPONSE_TIMEOUT).await.map_err(|error| failed(&error))?;
         let response: FetchResponse<'_> = frame.read().map_err(|error| failed(&error))?;
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
+        if let Some(data) = data.as_ref().filter(|it| it.error_code == ErrorCode::NONE.0) {
+            replica.compaction.set(compaction_of(data));
+        }
         Ok(match data {
             Some(data) => match data.records {
                 Some(Records::Inline(bytes)) => (ErrorCode(data.error_code), bytes.to_vec()),
@@ -243,6 +252,10 @@ impl OtherReplicas for Replicas<'_> {
         self.others.len()
     }
 
+    fn compaction(&self, replica: usize) -> Option<CompactionReport> {
+        self.others[replica].compaction.get()
+    }
+
     fn waits_for_store(&self) -> bool {
         self.core.config().tier_settings().checks_store
     }
@@ -255,6 +268,15 @@ impl OtherReplicas for Replicas<'_> {
     ) -> LocalBoxFuture<'_, RepairResponse> {
         self.fetch_from(&self.others[replica], from, uncommitted).boxed_local()
     }
+}
+
+fn compaction_of(data: &PartitionData<'_>) -> Option<CompactionReport> {
+    let bounds = CompactionBounds {
+        compacted_below: Offset(data.compacted_below),
+        removed_below: Offset(data.removed_below),
+    };
+    let last_removal = Instant::from_nanos(data.last_removal.cast_unsigned());
+    (data.removed_below >= 0).then_some(CompactionReport { bounds, last_removal })
 }
 
 /// The connection timeout is short, because the core's other repairs wait meanwhile.

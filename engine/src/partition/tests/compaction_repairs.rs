@@ -1,0 +1,162 @@
+//! Repairs of logs that are or were compacted. Records are written as in [`super::compaction_bounds`].
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::{CleanupPolicy, TopicConfig};
+use futures_util::future::LocalBoxFuture;
+
+use super::compaction_bounds::{compact_after, config, put};
+use super::kit::*;
+use super::repair::{Copies, file, ranges, unthrottled, whole_log};
+use super::restart::{on, world};
+use crate::batch::Batches;
+use crate::ids::Offset;
+use crate::log::{OtherReplicas, RepairResponse};
+use crate::partition::*;
+use crate::rt::sim::{NodeId, World};
+use crate::rt::{Instant, Rt, sim};
+
+/// A replica that has the first log for some fetches, and then the second.
+struct Source {
+    logs: [Copies; 2],
+    fetches_left: Cell<i32>,
+    /// The offset below which the second log lacks tombstones.
+    removed_below: i64,
+}
+
+impl Source {
+    fn new(logs: [&[u8]; 2], fetches: i32, removed_below: i64) -> Self {
+        Self { logs: logs.map(Copies::intact), fetches_left: Cell::new(fetches), removed_below }
+    }
+
+    fn has_changed(&self) -> bool {
+        self.fetches_left.get() < 0
+    }
+
+    async fn repair(&self, rt: &Rt, partition: &Rc<Partition>) {
+        let throttle = unthrottled(rt);
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.examine(&throttle).await.expect("examined");
+        partition.repair(self, &throttle).await.expect("repaired");
+    }
+}
+
+impl OtherReplicas for Source {
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn fetch(&self, _: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, RepairResponse> {
+        self.fetches_left.update(|left| left - 1);
+        self.logs[usize::from(self.has_changed())].fetch(0, from, false)
+    }
+
+    fn compaction(&self, _: usize) -> Option<CompactionReport> {
+        let removed_below = Offset(if self.has_changed() { self.removed_below } else { 0 });
+        let last_removal = Instant::from_nanos(self.has_changed().into());
+        Some(CompactionReport {
+            bounds: CompactionBounds::anything_below(removed_below),
+            last_removal,
+        })
+    }
+}
+
+fn with_policy(compact: bool, delete: bool) -> TopicConfig {
+    TopicConfig { cleanup_policy: CleanupPolicy { compact, delete }, ..config() }
+}
+
+/// A stopped node whose log has the value of a key at offset 1, and its tombstone at 4, unless it has removed
+/// both. Also returns the log with both and without them.
+fn with_deleted_key(has_removed: bool) -> (World, NodeId, Vec<u8>, Vec<u8>) {
+    let (world, node) = world(1);
+    let whole = on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        put(&partition, "xayzAbcdef").await;
+        let mut whole = whole_log(&partition).await;
+        let end = whole.len();
+        if has_removed {
+            compact_after(&rt, &partition, "").await;
+            compact_after(&rt, &partition, "ghi").await;
+            assert_eq!(partition.compacted().removed_below, Offset(5));
+        } else {
+            put(&partition, "ghi").await;
+        }
+        let all = whole_log(&partition).await;
+        let later = Batches::new(&all).flatten().filter(|it| it.base_offset.0 >= 10);
+        whole.splice(end.., later.flat_map(|it| it.bytes().to_vec()));
+        partition.close().await.expect("closed");
+        kit.stop(1).await;
+        whole
+    });
+    let kept = Batches::new(&whole).flatten().filter(|it| ![1, 4].contains(&it.base_offset.0));
+    let cleaned = kept.flat_map(|it| it.bytes().to_vec()).collect();
+    (world, node, whole, cleaned)
+}
+
+/// Whether the log has the deleted value, and its tombstone.
+async fn deleted_key(partition: &Rc<Partition>) -> [bool; 2] {
+    let log = whole_log(partition).await;
+    let has =
+        |at| Batches::new(&log).flatten().any(|it| it.base_offset.0 == at && it.records_count > 0);
+    [has(1), has(4)]
+}
+
+#[test]
+fn no_deleted_key_returns_to_a_topic_that_was_compacted_earlier() {
+    for has_removed in [true, false] {
+        let (world, node, whole, cleaned) = with_deleted_key(has_removed);
+        // The damage covers the offset of the value, or the tombstone.
+        let (base, position) = if has_removed { (0, 900) } else { (3, 4_000) };
+        world.flip_bit(node, &file(base, "log"), position, 1).expect("there");
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
+            let source = Source::new([&whole, &cleaned], if has_removed { i32::MAX } else { 0 }, 5);
+            source.repair(&rt, &partition).await;
+            assert_eq!(deleted_key(&partition).await, [has_removed; 2]);
+            assert_eq!(partition.compacted().removed_below, Offset(6), "later segments stay");
+            partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+            assert!(!partition.needs_repair());
+        });
+    }
+}
+
+#[test]
+fn such_a_topic_is_repaired_by_ranges_if_no_replica_has_all_of_the_compacted_part() {
+    let (world, node, whole, _) = with_deleted_key(true);
+    world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
+        super::repair::repair(&rt, &partition, &Copies::of(&whole, &[5..6, 5..6])).await;
+        assert!(!partition.needs_repair());
+    });
+}
+
+#[test]
+fn a_repair_begins_again_if_its_source_removes_a_tombstone_meanwhile() {
+    let (world, node, whole, cleaned) = with_deleted_key(false);
+    world.flip_bit(node, &file(6, "log"), 900, 1).expect("there");
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        // The first fetch tries the hole, and the second gets the value.
+        let source = Source::new([&whole, &cleaned], 2, 5);
+        source.repair(&rt, &partition).await;
+        assert_eq!(ranges(&partition), [(6, 7)]);
+        source.repair(&rt, &partition).await;
+        assert!(whole_log(&partition).await == cleaned && !partition.needs_repair());
+    });
+}
+
+#[test]
+fn a_tombstone_stays_while_another_replica_is_repaired() {
+    sim::run(1, async |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 0).await;
+        assert_eq!(compact_after(&rt, &partition, "aAbc").await, 1);
+        partition.keep_removals_for_repair();
+        assert_eq!(compact_after(&rt, &partition, "def").await, 0);
+        rt.sleep(Duration::from_secs(600)).await;
+        assert_eq!(compact_after(&rt, &partition, "ghi").await, 1);
+    });
+}
