@@ -21,7 +21,7 @@ use super::journal::replay_before_open;
 use super::names::Stage;
 use super::recovery::{EPOCHS_FILE, Recovered, Recovery, Report};
 use super::repair::lost::create_lost_segments;
-use super::repair::{Repair, marks};
+use super::repair::{Repair, listed, marks};
 use super::segment::Segment;
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
@@ -151,7 +151,7 @@ impl Log {
         }
         let (mut files, fresh) = list_or_create(cx, spec).await?;
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
-        let repair = Repair::resumed(files.file(marks::FILE));
+        let repair = Repair::resumed(&files);
         let start_files = start_file::Found::among(&site, &files.entries);
         let compacted = Progress::among(&site, &files.entries);
         let (mirrored, listed) = gaps::restore(&site, spec, &files.entries).await?;
@@ -376,7 +376,7 @@ fn is_unused(found: &DirFiles) -> bool {
 
 /// Lists a partition's directory. `None` if it does not exist.
 async fn list_files(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
-    let small = &[METADATA_FILE, EPOCHS_FILE, marks::FILE, note::FILE];
+    let small = &[METADATA_FILE, EPOCHS_FILE, listed::FILE, marks::FILE, note::FILE];
     match rt.look_into(path, small, SMALL_FILE_MAX).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

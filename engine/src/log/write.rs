@@ -273,6 +273,7 @@ impl Log {
                 drop(log.save_snapshot(end, &producers).await);
             }
             old.set_unsaved(&log.site.cx, false);
+            log.save_segment_list().await;
             drop(files);
         };
         self.site.cx.rt.spawn("log roll", saving).detach();

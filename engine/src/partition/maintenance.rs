@@ -51,6 +51,7 @@ impl Partition {
             applied?;
             self.log.keep_epochs().await;
             self.log.copy_log_start().await;
+            self.log.keep_segment_list().await;
             self.log.rest_closed();
             self.log.delete_outdated(self.copy_advanced(self.leader_epoch()).is_some()).await
         })

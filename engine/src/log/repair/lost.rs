@@ -2,15 +2,18 @@
 //!
 //! A lost first segment would otherwise pass for retention, and followers would delete their copies.
 //! Two traces show a loss, and one bad disk may destroy either: a log start offset below the first
-//! segment, and an index without its segment.
+//! segment, and an index without its segment. A compacted log also has a [list of its segments](listed).
+
+use std::path::PathBuf;
 
 use lean::{SortedMap, SortedSet};
 
 use super::super::open::LogSpec;
+use super::super::recovery::{EPOCHS_FILE, read_epochs};
 use super::super::segment::read_index_file;
 use super::super::site::Site;
-use super::super::{FileKind, names};
-use super::Repair;
+use super::super::{FileKind, names, start_file};
+use super::{Repair, listed};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::error::LogError;
@@ -40,20 +43,36 @@ pub(in crate::log) async fn create_lost_segments(
     let start = spec.entries.iter().map(|entry| entry.log_start).max();
     // After a crash, Kafka's file may lag behind retention.
     let start = start.or(in_kafka_file.filter(|_| contents.clean.is_some())).filter(|_| is_ours);
+    // In a compacted log, a segment may end before the next one begins.
+    let has_no_gaps = !spec.config.cleanup_policy.compact && spec.cleaned_through.is_none();
+    let may_lag = contents.clean.is_none() && spec.config.cleanup_policy.delete;
+    if start.is_some() && !has_no_gaps && !may_lag {
+        // Retention has deleted nothing from that offset on, so a renamed file there is left from compaction.
+        found.deleted_logs.clear();
+    }
+    let has_only_epochs =
+        start.or(local_start).is_none() && is_ours && found.deleted_logs.is_empty();
+    let in_epochs = has_only_epochs.then(|| start_of_epochs(files)).flatten();
+    let start = start.or(in_epochs);
     let start = match local_start {
         Some(local_start) => start.map(|start| start.max(local_start)),
         // The log's first segments may be remote.
         None => start.filter(|_| !spec.config.remote_storage_enable),
     };
-    // In a compacted log, a segment may end before the next one begins.
-    let has_no_gaps = !spec.config.cleanup_policy.compact && spec.cleaned_through.is_none();
+    let (listed, lowest) = (listed::decode(site, files.file(listed::FILE)), found.lowest_base());
+    let may_follow = |end: &i64| has_no_gaps || listed.iter().any(|it| (*end..lowest).contains(it));
     let deleted_end = match found.last_deleted() {
-        Some((base, len)) if has_no_gaps && start.is_some_and(|it| it < found.lowest_base()) => {
-            end_of_deleted(site, spec, base, len).await
+        Some((base, len)) if may_follow(&(base + 1)) && start.is_some_and(|it| it < lowest) => {
+            let path = |kind: FileKind| names::deleted(&kind.path(&spec.path, base));
+            end_of(site, &path, len).await.filter(may_follow)
         }
-        _ => None,
+        // Only a start offset that has a start file can lie inside a segment.
+        _ => {
+            in_epochs.filter(|it| start_file::Found::among(site, &files.entries).offset < Some(*it))
+        }
     };
-    let lost = found.lost(start, in_kafka_file.max(local_start).unwrap_or(0), deleted_end);
+    let mut lost = found.lost(start, in_kafka_file.max(local_start).unwrap_or(0), deleted_end);
+    lost.extend(lost_of_listed(site, spec, &found, &listed, start.unwrap_or(0)).await);
     // Apache Kafka rolls without a sync, so a power loss can leave a closed segment empty. Odradek writes
     // block checksums only for records.
     let may_be_unsynced = !spec.ours && has_no_gaps && contents.clean.is_none();
@@ -77,9 +96,44 @@ pub(in crate::log) async fn create_lost_segments(
     Ok(())
 }
 
-/// The offset after the last batch of a segment that waits for deletion, if it can be read.
-async fn end_of_deleted(site: &Site, spec: &LogSpec, base: i64, len: u64) -> Option<i64> {
-    let path = |kind: FileKind| names::deleted(&kind.path(&spec.path, base));
+/// The log start offset according to the leader epoch file, which is rewritten right after retention.
+fn start_of_epochs(files: &DirFiles) -> Option<i64> {
+    let epochs = read_epochs(files.file(EPOCHS_FILE)?).ok()?;
+    epochs.entries().first().map(|(_, start)| *start)
+}
+
+/// The `listed` segments that are missing with their indexes between two others, in a log that starts at `start`.
+///
+/// Compaction may have merged such a segment into the one before, but it keeps the last batch of what it merges. After
+/// a truncation, a segment ends where the next one begins. So in both cases the one before ends after that base offset.
+async fn lost_of_listed(
+    site: &Site,
+    spec: &LogSpec,
+    found: &Bases,
+    listed: &[i64],
+    start: i64,
+) -> Vec<i64> {
+    let (mut lost, mut known_end) = (Vec::new(), (-1, None));
+    for &base in listed {
+        let has_trace = found.logs.contains(&base)
+            || found.indexes.contains(&base)
+            || found.deleted_logs.contains_key(&base);
+        if has_trace || found.logs.range(base..).next().is_none_or(|next| *next <= start) {
+            continue;
+        }
+        let Some((&before, &len)) = found.lengths.range(..base).next_back() else { continue };
+        if known_end.0 != before {
+            let path = |kind: FileKind| kind.path(&spec.path, before);
+            known_end =
+                (before, if len == 0 { Some(before) } else { end_of(site, &path, len).await });
+        }
+        lost.extend(known_end.1.filter(|end| *end <= base).map(|_| base));
+    }
+    lost
+}
+
+/// The offset after the last batch of the segment whose files are at `path`, if it can be read.
+async fn end_of(site: &Site, path: &dyn Fn(FileKind) -> PathBuf, len: u64) -> Option<i64> {
     let index = read_index_file(&site.cx, &path(FileKind::Index)).await.ok().flatten();
     let index = index.and_then(|bytes| OffsetIndex::decode(&bytes, len).ok());
     let mut position = index.map_or(0, |index| u64::from(index.last_position()));
@@ -109,7 +163,8 @@ const TAIL_BATCHES_MAX: usize = 10_000;
 #[derive(Default)]
 struct Bases {
     logs: SortedSet<i64>,
-    empty_logs: SortedSet<i64>,
+    /// The length of each of `logs`.
+    lengths: SortedMap<i64, u64>,
     indexes: SortedSet<i64>,
     sidecars: SortedSet<i64>,
     /// With the length of each file.
@@ -126,7 +181,7 @@ impl Bases {
             let Some((kind, base)) = FileKind::parse(deleted.unwrap_or(&name)) else { continue };
             let bases = match (kind, deleted.is_some()) {
                 (FileKind::Log, false) => {
-                    all.empty_logs.extend((entry.len == 0).then_some(base));
+                    all.lengths.insert(base, entry.len);
                     &mut all.logs
                 }
                 (FileKind::Log, true) => {
@@ -195,7 +250,8 @@ impl Bases {
 
     /// The closed segments whose files are empty.
     fn empty_closed(&self) -> impl Iterator<Item = i64> {
-        self.empty_logs.iter().copied().filter(|base| Some(base) != self.logs.last())
+        let empty = self.lengths.iter().filter(|(_, len)| **len == 0).map(|(base, _)| *base);
+        empty.filter(|base| Some(base) != self.logs.last())
     }
 }
 

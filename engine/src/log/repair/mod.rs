@@ -19,7 +19,8 @@
 //! | `boundary` | finds where the batches continue after a damaged one |
 //! | `intact` | reads the intact batches for a truncation or a replay that cannot wait for the repair |
 //! | `examine`, `derived` | check a segment and the files derived from it |
-//! | `recover` | holes and missing segments that opening a log finds |
+//! | `recover`, `lost` | holes and missing segments that opening a log finds |
+//! | `listed` | the file that shows a missing segment in a compacted log |
 //! | `epoch_starts` | compares with the other replicas where leader epochs begin |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
 //! | `markers` | ends the transactions whose markers are discarded |
@@ -34,6 +35,7 @@ mod fetch;
 pub(super) mod health;
 mod index_entries;
 mod intact;
+pub(super) mod listed;
 pub(super) mod lost;
 mod markers;
 pub(super) mod marks;
@@ -60,6 +62,7 @@ use super::site::Site;
 use super::{Log, LogSpec, Segment, Throttle};
 use crate::error::LogError;
 use crate::ids::Offset;
+use crate::rt::DirFiles;
 
 /// A log's repairs: those that have not finished, and the number of those that have.
 #[derive(Clone, Default)]
@@ -71,6 +74,8 @@ pub(crate) struct Repair {
     doubted_epochs: RefCell<Vec<i64>>,
     /// Whether a damaged entry of the metadata log's offset index was reported.
     has_reported_entry: Cell<bool>,
+    /// The checksum of [`listed::FILE`], if there is one.
+    saved_list: Cell<Option<u32>>,
 }
 
 /// Examines and repairs one log, at the rate of a throttle.
@@ -90,9 +95,10 @@ struct Ending {
 }
 
 impl Repair {
-    /// The state of a log whose directory has this [`marks::FILE`], if any.
-    pub(super) fn resumed(file: Option<&[u8]>) -> Self {
-        Self { marks: Marks::decode(file), ..Self::default() }
+    /// The state of a log whose directory has these files.
+    pub(super) fn resumed(files: &DirFiles) -> Self {
+        let saved_list = Cell::new(files.file(listed::FILE).map(crc32fast::hash));
+        Self { marks: Marks::decode(files.file(marks::FILE)), saved_list, ..Self::default() }
     }
 
     /// How many segments and files were repaired since the log was opened.

@@ -1,6 +1,7 @@
 //! Repairs of logs that are or were compacted. Records are written as in [`super::compaction_bounds`].
 
 use std::cell::Cell;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,13 +10,13 @@ use futures_util::future::LocalBoxFuture;
 
 use super::compaction_bounds::{compact_after, config, put};
 use super::kit::*;
-use super::repair::{Copies, file, ranges, unthrottled, whole_log};
+use super::repair::{Copies, file, ranges, remove_segment, repair, unthrottled, whole_log};
 use super::restart::{on, world};
 use crate::batch::Batches;
 use crate::ids::Offset;
 use crate::log::{OtherReplicas, RepairResponse};
 use crate::partition::*;
-use crate::rt::sim::{NodeId, World};
+use crate::rt::sim::{Crash, NodeId, World};
 use crate::rt::{Instant, Rt, sim};
 
 /// A replica that has the first log for some fetches, and then the second.
@@ -129,7 +130,7 @@ fn such_a_topic_is_repaired_by_ranges_if_no_replica_has_all_of_the_compacted_par
     world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
     on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
-        super::repair::repair(&rt, &partition, &Copies::of(&whole, &[5..6, 5..6])).await;
+        repair(&rt, &partition, &Copies::of(&whole, &[5..6, 5..6])).await;
         assert!(!partition.needs_repair());
     });
 }
@@ -159,4 +160,119 @@ fn a_tombstone_stays_while_another_replica_is_repaired() {
         rt.sleep(Duration::from_secs(600)).await;
         assert_eq!(compact_after(&rt, &partition, "ghi").await, 1);
     });
+}
+
+#[test]
+fn a_lost_segment_passes_neither_for_compaction_nor_for_retention() {
+    // The files that compaction has replaced still wait for their deletion.
+    for (base, end) in [(0, 3), (3, 6), (9, 12)] {
+        let (world, node, _, cleaned) = with_deleted_key(true);
+        on(&world, node, async move |rt| {
+            remove_segment_files(&rt, base).await;
+            let partition = Kit::start(&rt).await.lead(with_policy(true, true), 1).await;
+            assert!(partition.read(from(base, 1_000)).await.is_err(), "{base}");
+            partition.examine(&unthrottled(&rt)).await.expect("examined");
+            assert_eq!(ranges(&partition), [(base, end)]);
+            repair(&rt, &partition, &Copies::intact(&cleaned)).await;
+            assert!(whole_log(&partition).await == cleaned && !partition.needs_repair(), "{base}");
+        });
+    }
+}
+
+async fn remove_segment_files(rt: &Rt, base: i64) {
+    for suffix in ["log", "index", "timeindex", "blocks.odradek"] {
+        rt.remove_file(&file(base, suffix)).await.expect("there");
+    }
+}
+
+#[test]
+fn after_a_crash_only_the_segments_that_retention_has_renamed_count_as_deleted() {
+    for is_lost in [true, false] {
+        let (world, node, ..) = with_deleted_key(false);
+        on(&world, node, async move |rt| {
+            drop(Kit::start(&rt).await);
+            for suffix in ["log", "index"] {
+                let deleted = file(0, &format!("{suffix}.deleted"));
+                rt.rename(&file(0, suffix), &deleted).await.expect("there");
+            }
+            if is_lost {
+                remove_segment(&rt, 3).await;
+            }
+        });
+        world.crash(node, Crash::Kill);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(with_policy(true, true), 1).await;
+            assert_eq!((partition.offsets().log_start.0, partition.needs_repair()), (3, is_lost));
+        });
+    }
+}
+
+#[test]
+fn an_outdated_list_of_segments_raises_no_alarm() {
+    for change in ["merge", "truncation", "Kafka"] {
+        let (world, node, ..) = with_deleted_key(false);
+        on(&world, node, async move |rt| {
+            let path = partition_dir().join("segments.odradek");
+            let list = rt.read_file(&path, 4_096).await.expect("there");
+            if change == "Kafka" {
+                // Its compaction leaves no trace of a segment without live records.
+                remove_segment(&rt, 3).await;
+                remove_from_root(&rt, "odradek").await;
+            }
+            let (kit, epoch) = (Kit::start(&rt).await, crate::ids::LeaderEpoch(1));
+            let larger = TopicConfig { segment_bytes: 20_000, ..config() };
+            let partition = kit.open(larger).await.expect("opens");
+            partition.become_follower(FollowerSpec { epoch });
+            if change == "truncation" {
+                partition.truncate_to(epoch, Offset(2)).await.expect("truncated");
+            }
+            partition.become_leader(alone(2)).expect("a new epoch");
+            put(&partition, "jklmnopqrst").await;
+            if change == "merge" {
+                compact_after(&rt, &partition, "").await;
+            }
+            assert!(!rt.exists(&file(3, "log")).await.expect("looked at"), "{change}");
+            partition.close().await.expect("closed");
+            kit.stop(1).await;
+            rt.replace_file(&path, &list).await.expect("written");
+        });
+        on(&world, node, async move |rt| {
+            assert!(!Kit::start(&rt).await.lead(config(), 3).await.needs_repair(), "{change}");
+        });
+    }
+}
+
+/// Removes the log directory's files that have `part` in their names.
+async fn remove_from_root(rt: &Rt, part: &str) {
+    for entry in rt.list_dir(Path::new(ROOT)).await.expect("listed") {
+        if entry.name.to_string_lossy().contains(part) {
+            rt.remove_file(&Path::new(ROOT).join(entry.name)).await.expect("there");
+        }
+    }
+}
+
+#[test]
+fn the_leader_epochs_show_a_lost_first_segment_if_the_checkpoints_are_lost_too() {
+    for is_lost in [true, false] {
+        let (world, node) = world(1);
+        let config = || TopicConfig { retention_bytes: Some(20_000), ..with_policy(false, true) };
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 0).await;
+            put(&partition, "abcdefghij").await;
+            partition.housekeep(2_000).await.expect("done");
+            assert_eq!(partition.offsets().log_start, Offset(3));
+        });
+        world.crash(node, Crash::Kill);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            remove_from_root(&rt, "checkpoint").await;
+            remove_segment(&rt, 0).await;
+            if is_lost {
+                remove_segment(&rt, 3).await;
+            }
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!((partition.offsets().log_start.0, partition.needs_repair()), (3, is_lost));
+        });
+    }
 }

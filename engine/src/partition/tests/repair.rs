@@ -477,7 +477,7 @@ fn a_closed_segment_that_a_power_loss_under_kafka_left_empty_is_damage() {
 }
 
 /// Removes a segment with all its side files.
-async fn remove_segment(rt: &Rt, base: i64) {
+pub(super) async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
         if entry.name.to_string_lossy().starts_with(&format!("{base:020}.")) {
             rt.remove_file(&partition_dir().join(entry.name)).await.expect("there");
