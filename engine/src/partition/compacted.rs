@@ -110,13 +110,16 @@ impl Partition {
 
     /// Called when this replica begins to lead. After an unclean election it may lack records that others have kept,
     /// even below its log end offset, so every follower has to copy its log.
-    pub(super) fn lead_compacted(self: &Rc<Self>) {
+    pub(super) fn lead_compacted(self: &Rc<Self>, epoch: LeaderEpoch) {
         let end = Offset(self.log.log_end());
         if end >= self.compacted().compacted_below {
             return;
         }
-        let removed_below = Offset(end.0 + 1);
-        self.log.compaction.set_bounds(CompactionBounds { compacted_below: end, removed_below });
+        self.log.compaction.set_bounds(CompactionBounds {
+            compacted_below: end,
+            removed_below: Offset(end.0 + 1),
+            lacks_keys_since: Some(epoch),
+        });
         let log = Rc::clone(&self.log);
         // After a failure, housekeeping keeps the segments, and the next pass of compaction saves the bounds.
         let saving = async move {

@@ -225,7 +225,7 @@ impl Partition {
                     // The source's lower epochs could not follow one of ours.
                     Some(_) => self.log.forget_epochs_from(start.0),
                 }
-                self.lead_compacted();
+                self.lead_compacted(spec.epoch);
                 self.mirror.is_copy.update(|it| it || spec.mirror.is_some());
                 let LeaderSpec { acks, mirror, .. } = spec;
                 Role::Leader(Leadership { epoch, start, acks, mirror, source_start: 0 })

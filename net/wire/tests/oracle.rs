@@ -36,7 +36,7 @@ const ONE_SIDED: &[&str] = &[
     ",synced_offset:-1",
     ",takes_synced:false",
     ",to_log_end:false,is_repair:false",
-    ",removed_below:-1,compacted_below:-1,last_removal:0",
+    ",removed_below:-1,compacted_below:-1,last_removal:0,lacks_keys_since:-1",
     ",log_ends:None",
     ",with_damage:false",
     ",for_good:false",

@@ -41,6 +41,8 @@ pub struct LogEnd {
     pub end: Option<Offset>,
     /// What the broker knows about lost records in this log.
     pub integrity: Integrity,
+    /// Whether the log is a copy of a compacted log that lacks the keys which it has not reached.
+    pub is_unfinished_copy: bool,
 }
 
 /// What a broker knows about the integrity of a log after its start.
@@ -257,7 +259,19 @@ impl Controller {
         key: PartitionKey,
         partition: &Partition,
     ) -> Option<BrokerId> {
-        let (id, log) = self.most_complete(partition, &self.logs(key, partition))?;
+        let (mut logs, candidates) = (self.logs(key, partition), candidates(partition));
+        let best = self.most_complete(partition, &logs)?;
+        // An older log has every key that existed at its end, whereas an unfinished copy can lack any. A candidate
+        // was in sync, so it has lost at most its last records.
+        let is_partial = |(id, log): &Log| log.is_unfinished_copy && !candidates.contains(id);
+        logs.retain(|it @ (id, log)| {
+            !is_partial(it)
+                && log.last_epoch.is_some()
+                && !log.integrity.may_be_of_other_history()
+                && self.is_online(*id, partition)
+        });
+        let (id, log) =
+            self.longest(partition, &logs).filter(|_| is_partial(&best)).unwrap_or(best);
         let may_have_more = |id: &BrokerId| self.cannot_report(*id, partition);
         (log.integrity != Integrity::Lost || !partition.replicas.iter().any(may_have_more))
             .then_some(id)

@@ -1,4 +1,5 @@
 //! `compacted-v1-<offset>-<offset>-<offset>-<checksum>.odradek`: an empty file whose name has a log's [`Progress`].
+//! A leader epoch follows the offsets if the log [lacks keys](CompactionBounds::lacks_keys_since).
 //!
 //! A gap in the offsets does not show what compaction has removed. So the file is durable before anything is
 //! removed, and before a follower appends such a gap. A rename needs no space, and is atomic.
@@ -17,7 +18,7 @@ use super::super::Log;
 use super::super::site::Site;
 use super::super::truncate::remove_if_there;
 use crate::error::LogError;
-use crate::ids::Offset;
+use crate::ids::{LeaderEpoch, Offset};
 use crate::rt::{DirEntry, Instant, OpenMode};
 
 /// Upper bounds of what compaction has done to a log, on this replica or on the replicas from which it was copied.
@@ -29,13 +30,16 @@ pub struct CompactionBounds {
     /// Only tombstones and markers below this offset were removed. A replica whose log ends earlier may have
     /// records that they have deleted or aborted.
     pub removed_below: Offset,
+    /// The last leader epoch in which a replica began to lead before its copy was complete. A replica whose log is
+    /// from before that may have the only records of some keys.
+    pub lacks_keys_since: Option<LeaderEpoch>,
 }
 
 impl CompactionBounds {
     /// The bounds of a log of which only this is known: nothing from `offset` on was compacted.
     #[must_use]
     pub fn anything_below(offset: Offset) -> Self {
-        Self { compacted_below: offset, removed_below: offset }
+        Self { compacted_below: offset, removed_below: offset, lacks_keys_since: None }
     }
 
     /// Whether these are the bounds of a replica that began to lead before its copy was complete. The replica
@@ -49,6 +53,7 @@ impl CompactionBounds {
         Self {
             compacted_below: self.compacted_below.max(other.compacted_below),
             removed_below: self.removed_below.max(other.removed_below),
+            lacks_keys_since: self.lacks_keys_since.max(other.lacks_keys_since),
         }
     }
 
@@ -56,6 +61,7 @@ impl CompactionBounds {
         Self {
             compacted_below: self.compacted_below.min(end),
             removed_below: self.removed_below.min(end),
+            ..self
         }
     }
 }
@@ -161,11 +167,13 @@ fn names_in(entries: &[DirEntry]) -> impl Iterator<Item = &str> {
 
 /// The progress in a file's name, whatever its checksum.
 fn parse(name: &str) -> Option<Progress> {
-    let mut parts = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split('-');
+    let (numbers, _checksum) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.rsplit_once('-')?;
+    let mut parts = numbers.split('-');
     let mut next = || parts.next()?.parse().ok();
-    let bounds =
-        CompactionBounds { compacted_below: Offset(next()?), removed_below: Offset(next()?) };
-    Some(Progress { bounds, clean_below: next()? })
+    let (compacted_below, removed_below, clean_below) = (Offset(next()?), Offset(next()?), next()?);
+    let lacks_keys_since = parts.next().and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch);
+    let bounds = CompactionBounds { compacted_below, removed_below, lacks_keys_since };
+    Some(Progress { bounds, clean_below })
 }
 
 fn name(site: &Site, Progress { bounds, clean_below }: Progress) -> String {
@@ -176,7 +184,9 @@ fn name(site: &Site, Progress { bounds, clean_below }: Progress) -> String {
     for offset in [compacted, removed, clean_below] {
         hasher.update(&offset.to_be_bytes());
     }
-    format!("{PREFIX}{compacted}-{removed}-{clean_below}-{:08x}{SUFFIX}", hasher.finalize())
+    let epoch = bounds.lacks_keys_since.map_or_else(String::new, |it| format!("-{}", it.0));
+    hasher.update(epoch.as_bytes());
+    format!("{PREFIX}{compacted}-{removed}-{clean_below}{epoch}-{:08x}{SUFFIX}", hasher.finalize())
 }
 
 const PREFIX: &str = "compacted-v1-";

@@ -263,9 +263,8 @@ impl<'a> Pass<'a> {
         let removed_below = self.removed_below.unwrap_or_default();
         // A marker can expire beyond the keys that fit into the map. That must not look like an unfinished copy.
         let compacted_below = self.compacted_below.max(removed_below);
-        self.log
-            .raise_compacted(CompactionBounds { compacted_below, removed_below }, self.truncations)
-            .await
+        let bounds = CompactionBounds { compacted_below, removed_below, lacks_keys_since: None };
+        self.log.raise_compacted(bounds, self.truncations).await
     }
 
     /// Filters one batch into `out`. Also returns the aborted transaction whose marker this batch

@@ -58,6 +58,7 @@ fn bounds(compacted_below: i64, removed_below: i64) -> CompactionBounds {
     CompactionBounds {
         compacted_below: Offset(compacted_below),
         removed_below: Offset(removed_below),
+        lacks_keys_since: None,
     }
 }
 
@@ -363,12 +364,22 @@ fn old_segments_go_without_a_retention_check_when_others_take_the_room() {
 #[test]
 fn an_unfinished_copy_that_leads_makes_every_follower_copy_it() {
     sim::run(1, async |rt| {
-        let partition = Kit::start(&rt).await.lead(config(), 0).await;
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
         put(&partition, "ab").await;
         partition.inherit_compaction(bounds(50, 0)).await.expect("saved");
         assert!(partition.lacks_successors());
         partition.become_leader(alone(1)).expect("a new epoch");
-        assert_eq!((partition.compacted(), partition.lacks_successors()), (bounds(2, 3), false));
+        let lacks_keys_since = Some(LeaderEpoch(1));
+        let expected = CompactionBounds { lacks_keys_since, ..bounds(2, 3) };
+        assert_eq!((partition.compacted(), partition.lacks_successors()), (expected, false));
+        // A follower may return after any number of passes and restarts.
+        compact_after(&rt, &partition, "acdef").await;
+        partition.close().await.expect("closed");
+        kit.stop(1).await;
+        drop((partition, kit));
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        assert_eq!(partition.compacted(), CompactionBounds { lacks_keys_since, ..bounds(6, 3) });
     });
 }
 

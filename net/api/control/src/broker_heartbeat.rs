@@ -60,6 +60,7 @@ fn from_wire(log: broker_heartbeat::LogEnd) -> LogEnd {
         last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
         end: (log.end_offset >= 0).then_some(Offset(log.end_offset)),
         integrity: Integrity::from_code(log.integrity),
+        is_unfinished_copy: log.is_unfinished_copy,
     }
 }
 

@@ -83,6 +83,7 @@ fn log_end(core: &BrokerCore, key: PartitionKey) -> Option<LogEnd> {
                 last_epoch: None,
                 end: None,
                 integrity: Integrity::Lost,
+                is_unfinished_copy: false,
             })
         }
         OwnedPartition::Open(_) if core.repairs.withholds(key) => None,
@@ -90,7 +91,8 @@ fn log_end(core: &BrokerCore, key: PartitionKey) -> Option<LogEnd> {
             let integrity = core.availability.integrity.borrow().get(&key).copied();
             let (last_epoch, end) = (log.last_epoch(), Some(log.offsets().log_end));
             let integrity = integrity.unwrap_or(Integrity::Crashed);
-            Some(LogEnd { key, leader_epoch, last_epoch, end, integrity })
+            let is_unfinished_copy = log.lacks_successors();
+            Some(LogEnd { key, leader_epoch, last_epoch, end, integrity, is_unfinished_copy })
         }
         OwnedPartition::Open(_) | OwnedPartition::Offline { .. } => None,
     }

@@ -225,6 +225,7 @@ fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
         last_epoch: log.last_epoch.map_or(-1, |epoch| epoch.0),
         end_offset: log.end.map_or(-1, |end| end.0),
         integrity: log.integrity as i8,
+        is_unfinished_copy: log.is_unfinished_copy,
     }
 }
 

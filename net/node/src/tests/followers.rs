@@ -43,6 +43,10 @@ struct Log {
     is_damaged: bool,
     /// The offset of a record that compaction has removed.
     removed: Option<i64>,
+    /// What the leader says of its compaction: `removed_below` and `lacks_keys_since`.
+    compacted: Option<(i64, i32)>,
+    /// Whether the next fetch is told to copy the log again.
+    demands_copy: bool,
     /// ApiVersions requests so far: one for each connection, and the probes.
     greetings: usize,
     /// Connections that begin now reach a broker that does not lead the partition.
@@ -90,6 +94,9 @@ impl Log {
         let (from, last_epoch) = (requested.fetch_offset, requested.last_fetched_epoch);
         self.requested.push((from, requested.log_start_offset));
         let none = (-1, -1);
+        if std::mem::take(&mut self.demands_copy) {
+            return Some((ErrorCode::NONE, (0, 0), Vec::new()));
+        }
         if from < self.start || from > self.end() && last_epoch < 0 {
             return Some((ErrorCode::OFFSET_OUT_OF_RANGE, none, Vec::new()));
         }
@@ -135,11 +142,15 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
                     }
                     false => log.borrow_mut().respond(&request),
                 };
+                let (removed_below, lacks_keys_since) = log.borrow().compacted.unwrap_or((-1, -1));
                 if outcome.as_ref().is_none_or(|outcome| outcome.2.is_empty()) {
                     rt.sleep(Duration::from_millis(20)).await;
                 }
                 let responses = outcome.as_ref().map(|(code, (epoch, end_offset), records)| {
                     let data = PartitionData {
+                        removed_below,
+                        compacted_below: removed_below,
+                        lacks_keys_since,
                         partition_index: 0,
                         error_code: (*code).into(),
                         high_watermark: log.borrow().end(),
@@ -276,6 +287,22 @@ fn a_failed_append_after_a_gap_does_not_make_a_follower_give_up_its_compacted_lo
     reaches(&node, &log, (3, -1));
     log.borrow_mut().is_damaged = false;
     reaches(&node, &log, (5, 0));
+}
+
+#[test]
+fn a_follower_keeps_its_log_from_before_the_election_of_an_unfinished_copy() {
+    let (node, log, _) = following();
+    reaches(&node, &log, (3, 0));
+    // The second copy replaces a log that came from this leader.
+    for end in [4, 5] {
+        let (epochs, compacted) = (vec![0; end], Some((3, 1)));
+        *log.borrow_mut() = Log { epochs, compacted, demands_copy: true, ..Log::default() };
+        reaches(&node, &log, (i64::try_from(end).expect("small"), 0));
+        let files = node.on_node(async |rt| rt.list_dir(Path::new("/data/t-0")).await);
+        let mut files = files.expect("listed");
+        files.retain(|it| it.name.to_string_lossy().contains(".truncated"));
+        assert_eq!(files.len(), 1, "{end}");
+    }
 }
 
 #[test]

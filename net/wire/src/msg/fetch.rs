@@ -151,6 +151,8 @@ wire! {
         compacted_below: i64 [12.., tag 1001, ignorable] = -1,
         /// Sent with `removed_below`: a number that changes whenever tombstones or markers are removed.
         last_removal: i64 [12.., tag 1002, ignorable],
+        /// Sent with `removed_below`: the last leader epoch in which an unfinished copy began to lead; −1 for none.
+        lacks_keys_since: i32 [12.., tag 1003, ignorable] = -1,
     }
 
     /// Where the fetcher's log diverges from the leader's: the leader's largest epoch that is not above the

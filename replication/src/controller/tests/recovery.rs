@@ -37,14 +37,22 @@ impl World {
 
     /// Sends a heartbeat that reports a log with this last epoch and end offset. Returns the leader
     /// afterwards.
-    fn report(&mut self, id: i32, (epoch, end): (i32, i64), integrity: Integrity) -> Option<i32> {
-        let log = LogEnd {
+    fn report(&mut self, id: i32, log: (i32, i64), integrity: Integrity) -> Option<i32> {
+        self.report_log(id, self.log_end(log, integrity))
+    }
+
+    fn log_end(&self, (epoch, end): (i32, i64), integrity: Integrity) -> LogEnd {
+        LogEnd {
             key: PartitionKey { topic: self.topic_id("t"), partition: PartitionId(0) },
             leader_epoch: self.partition("t", 0).leader_epoch,
             last_epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)),
             end: Some(Offset(end)),
             integrity,
-        };
+            is_unfinished_copy: false,
+        }
+    }
+
+    fn report_log(&mut self, id: i32, log: LogEnd) -> Option<i32> {
         self.send(&Heartbeat { log_ends: Some(vec![log]), ..self.beat(id) });
         self.leader()
     }
@@ -212,6 +220,16 @@ fn an_unclean_election_by_config_compares_the_running_replicas() {
     assert_eq!(world.report(2, (0, 10), Cut), None);
     assert_eq!(world.report(3, (0, 20), Cut), Some(3));
     assert_eq!(world.partition("t", 0).recovery, LeaderRecovery::Recovering);
+}
+
+#[test]
+fn an_unclean_election_prefers_any_log_with_records_to_an_unfinished_copy() {
+    for (other, winner) in [((0, 10), 2), ((-1, 0), 3)] {
+        let mut world = with_stale_replicas("true");
+        assert_eq!(world.report(2, other, Crashed), None);
+        let copy = LogEnd { is_unfinished_copy: true, ..world.log_end((0, 20), Crashed) };
+        assert_eq!(world.report_log(3, copy), Some(winner));
+    }
 }
 
 #[test]

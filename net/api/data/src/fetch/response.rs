@@ -312,6 +312,9 @@ impl<'a> Assembly<'a> {
             compacted_below: found.compacted.as_ref().map_or(-1, |it| it.bounds.compacted_below.0),
             last_removal: (found.compacted.as_ref())
                 .map_or(0, |it| it.last_removal.as_nanos().cast_signed()),
+            lacks_keys_since: (found.compacted.as_ref())
+                .and_then(|it| it.bounds.lacks_keys_since)
+                .map_or(-1, |epoch| epoch.0),
             ..blank
         }
     }

@@ -274,6 +274,7 @@ fn compaction_of(data: &PartitionData<'_>) -> Option<CompactionReport> {
     let bounds = CompactionBounds {
         compacted_below: Offset(data.compacted_below),
         removed_below: Offset(data.removed_below),
+        lacks_keys_since: None,
     };
     let last_removal = Instant::from_nanos(data.last_removal.cast_unsigned());
     (data.removed_below >= 0).then_some(CompactionReport { bounds, last_removal })

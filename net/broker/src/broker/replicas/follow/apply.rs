@@ -311,6 +311,8 @@ impl Reported {
             compacted: CompactionBounds {
                 compacted_below: Offset(data.compacted_below),
                 removed_below: Offset(data.removed_below),
+                lacks_keys_since: (data.lacks_keys_since >= 0)
+                    .then_some(LeaderEpoch(data.lacks_keys_since)),
             },
         }
     }
@@ -368,7 +370,9 @@ async fn apply_partition(
             return Ok(FetchOutcome::Done);
         }
         if reported.compacted().is_some() {
-            let emptied = follower.copy_again(&partition, leader, MISSED_REMOVALS).await;
+            let emptied = follower
+                .copy_again(&partition, leader, reported.compacted(), MISSED_REMOVALS)
+                .await;
             return emptied.map_or_else(|error| failed(&error), |()| Ok(FetchOutcome::Done));
         }
         return truncate(&partition, sent.epoch, truncations, end).await;

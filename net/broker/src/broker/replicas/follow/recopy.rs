@@ -44,7 +44,8 @@ impl<'a> Follower<'a> {
     ) -> LocalBoxFuture<'a, Result<Checked, FollowError>> {
         Box::pin(async move {
             let (from, log) = (partition.offsets().log_end, own_log(partition));
-            if reported.is_some_and(CompactionBounds::is_unfinished_copy) {
+            let lacks_keys = lacks_keys_of(partition, reported);
+            if lacks_keys || reported.is_some_and(CompactionBounds::is_unfinished_copy) {
                 partition.keep_outdated().await?;
             }
             let (has_gap, end) = find_gap(from, records);
@@ -70,12 +71,12 @@ impl<'a> Follower<'a> {
                 RecopyDecision::Later => return Ok(Checked::Wait),
                 RecopyDecision::Now(reason) => {
                     return self
-                        .copy_again(partition, leader, reason)
+                        .copy_again(partition, leader, reported, reason)
                         .await
                         .map(|()| Checked::Ignore);
                 }
             }
-            if has_gap {
+            if has_gap || lacks_keys {
                 let unknown = CompactionBounds::anything_below(leader.high_watermark.max(from));
                 match partition.inherit_compaction(reported.unwrap_or(unknown)).await {
                     Err(LogError::Retry) => return Ok(Checked::Ignore),
@@ -96,11 +97,24 @@ impl<'a> Follower<'a> {
         self,
         partition: &'a Rc<Partition>,
         leader: LeaderLog,
+        reported: Option<CompactionBounds>,
         reason: &'static str,
     ) -> LocalBoxFuture<'a, Result<(), FollowError>> {
         Box::pin(async move {
-            let end = partition.offsets().log_end;
+            let (start, end) = (partition.offsets().log_start, partition.offsets().log_end);
+            let is_last_copy = lacks_keys_of(partition, reported) && start < end;
+            if is_last_copy {
+                partition.keep_outdated().await?;
+                partition.truncate_damaged(leader.epoch, start).await?;
+                logging::error!(
+                    partition = &*partition.name(),
+                    "an unfinished copy of the compacted log has won an unclean election, so the leader may lack \
+                     keys. This replica's records are kept in its directory as *.truncated*.aside.odradek: read \
+                     them with `odradek log dump`, and produce again what you need"
+                );
+            }
             let old_segments = match partition.copy_again(leader.epoch, leader.log_start).await? {
+                _ if is_last_copy => "are kept until you remove them",
                 true => "are kept as *.outdated-*.aside.odradek until then",
                 false => "are deleted, because the disk has no room for both",
             };
@@ -146,6 +160,11 @@ pub(super) fn note_append(partition: &Partition, leader: LeaderLog, from: Offset
     } else if end > from {
         partition.note_copy(Some(leader.epoch));
     }
+}
+
+/// Whether the leader may lack keys that this replica has, or has set aside.
+fn lacks_keys_of(partition: &Partition, reported: Option<CompactionBounds>) -> bool {
+    reported.is_some_and(|it| it.lacks_keys_since > partition.compacted().lacks_keys_since)
 }
 
 fn own_log(partition: &Partition) -> LocalLogState {
