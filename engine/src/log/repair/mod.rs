@@ -19,7 +19,8 @@
 //! | `boundary` | finds where the batches continue after a damaged one |
 //! | `intact` | reads the intact batches for a truncation or a replay that cannot wait for the repair |
 //! | `examine`, `derived` | check a segment and the files derived from it |
-//! | `recover` | holes and missing segments that opening a log finds |
+//! | `recover`, `lost` | holes and missing segments that opening a log finds |
+//! | `listed` | the file that shows a missing segment in a compacted log |
 //! | `epoch_starts` | compares with the other replicas where leader epochs begin |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
 //! | `markers` | ends the transactions whose markers are discarded |
@@ -34,6 +35,7 @@ mod fetch;
 pub(super) mod health;
 mod index_entries;
 mod intact;
+pub(super) mod listed;
 pub(super) mod lost;
 mod markers;
 pub(super) mod marks;
@@ -60,6 +62,7 @@ use super::site::Site;
 use super::{Log, LogSpec, Segment, Throttle};
 use crate::error::LogError;
 use crate::ids::Offset;
+use crate::rt::DirFiles;
 
 /// A log's repairs: those that have not finished, and the number of those that have.
 #[derive(Clone, Default)]
@@ -71,6 +74,8 @@ pub(crate) struct Repair {
     doubted_epochs: RefCell<Vec<i64>>,
     /// Whether a damaged entry of the metadata log's offset index was reported.
     has_reported_entry: Cell<bool>,
+    /// The checksum of [`listed::FILE`], if there is one.
+    saved_list: Cell<Option<u32>>,
 }
 
 /// Examines and repairs one log, at the rate of a throttle.
@@ -90,9 +95,10 @@ struct Ending {
 }
 
 impl Repair {
-    /// The state of a log whose directory has this [`marks::FILE`], if any.
-    pub(super) fn resumed(file: Option<&[u8]>) -> Self {
-        Self { marks: Marks::decode(file), ..Self::default() }
+    /// The state of a log whose directory has these files.
+    pub(super) fn resumed(files: &DirFiles) -> Self {
+        let saved_list = Cell::new(files.file(listed::FILE).map(crc32fast::hash));
+        Self { marks: Marks::decode(files.file(marks::FILE)), saved_list, ..Self::default() }
     }
 
     /// How many segments and files were repaired since the log was opened.
@@ -202,9 +208,11 @@ impl Log {
         recover::is_doubtful_gap(self.config().cleanup_policy.compact, next, base)
     }
 
-    /// Whether compaction may have removed the records at `offset`.
+    /// Whether compaction may have removed the records at `offset`, here or on the replica that they came from.
     pub(super) fn may_lack(&self, offset: i64) -> bool {
-        self.config().cleanup_policy.compact || self.compaction.has_cleaned(offset)
+        self.config().cleanup_policy.compact
+            || self.compaction.has_cleaned(offset)
+            || offset < self.compaction.bounds().compacted_below.0
     }
 }
 
@@ -264,21 +272,69 @@ impl Repairer<'_> {
         self.log.check_open()?;
         self.retry_unreadable().await;
         if self.log.config().cleanup_policy.compact && replicas.count() > 0 {
-            self.refetch_whole(replicas).await?;
+            self.refetch_whole(replicas, i64::MAX).await?;
         } else {
-            self.log.repair.marks.set_must_refetch(false);
-            for segment in self.segments_with_holes() {
-                // A gap is accepted only after the replay has reached its segment.
-                let has_gap = segment.health.holes().iter().any(|hole| !hole.is_certain);
-                if has_gap && self.log.repair.awaits_replay(segment.base) {
-                    self.replay_marked().await?;
-                }
-                self.patch(&segment, replicas).await?;
-            }
+            self.repair_ranges(replicas).await?;
         }
         self.replay_marked().await?;
         self.save_marks().await?;
         self.check_store_searched(replicas)
+    }
+
+    /// Fills the holes one by one. If the topic was compacted earlier, the part from which tombstones or markers were
+    /// removed comes from one replica, provided that one can supply it.
+    async fn repair_ranges(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        let (marks, log_start) = (&self.log.repair.marks, self.log.log_start());
+        let mut may_refetch = replicas.count() > 0 && !self.log.is_tiered();
+        if may_refetch && marks.must_refetch() && log_start < self.removed_below(replicas) {
+            may_refetch = self.refetch_compacted_part(replicas).await?;
+        } else {
+            marks.set_must_refetch(false);
+        }
+        for segment in self.segments_with_holes() {
+            if !self.log.segments.contains(&segment) {
+                continue;
+            }
+            // A gap is accepted only after the replay has reached its segment.
+            let holes = segment.health.holes();
+            if holes.iter().any(|it| !it.is_certain) && self.log.repair.awaits_replay(segment.base)
+            {
+                self.replay_marked().await?;
+            }
+            // The responses also tell what the other replicas have removed.
+            let can_patch = self.can_patch(&segment, replicas).await;
+            let below = self.removed_below(replicas);
+            let is_in_part =
+                |it: &Hole| it.offsets.start.max(log_start) < it.offsets.end.min(below);
+            if may_refetch && holes.iter().any(is_in_part) {
+                if self.refetch_compacted_part(replicas).await? {
+                    continue;
+                }
+                // Retention may have deleted that part's start elsewhere, so waiting might never help. A deleted
+                // key that reappears is better than records that cannot be read.
+                may_refetch = false;
+                marks.set_must_refetch(false);
+            }
+            if can_patch {
+                self.rewrite(&segment, Some(replicas), None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The offset below which this replica, or one that has responded, may have removed tombstones or markers.
+    fn removed_below(&self, replicas: &dyn OtherReplicas) -> i64 {
+        let others = (0..replicas.count()).filter_map(|replica| replicas.compaction(replica));
+        let own = self.log.compaction.bounds();
+        others.fold(own, |bounds, other| bounds.max(other.bounds)).removed_below.0
+    }
+
+    /// Returns false if no replica can supply that part, or the disk has no room for a second copy.
+    async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
+        match self.refetch_whole(replicas, self.removed_below(replicas)).await {
+            Err(error) if error.lacks_room() => Ok(false),
+            refetched => refetched,
+        }
     }
 
     /// Fails if the object store may have records that are still missing.

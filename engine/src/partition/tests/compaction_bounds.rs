@@ -25,7 +25,7 @@ use crate::partition::*;
 use crate::rt::sim::{Crash, DiskOptions, SimOptions, World};
 use crate::rt::{Rt, sim};
 
-fn config() -> TopicConfig {
+pub(super) fn config() -> TopicConfig {
     TopicConfig {
         cleanup_policy: CleanupPolicy { compact: true, delete: false },
         segment_bytes: 10_000,
@@ -36,7 +36,7 @@ fn config() -> TopicConfig {
     }
 }
 
-async fn put(partition: &Rc<Partition>, keys: &str) {
+pub(super) async fn put(partition: &Rc<Partition>, keys: &str) {
     for letter in keys.bytes() {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let key = [letter.to_ascii_lowercase(); 3_000];
@@ -47,7 +47,7 @@ async fn put(partition: &Rc<Partition>, keys: &str) {
 }
 
 /// Appends the keys, and runs a pass. Returns the number of removed records.
-async fn compact_after(rt: &Rt, partition: &Rc<Partition>, keys: &str) -> u64 {
+pub(super) async fn compact_after(rt: &Rt, partition: &Rc<Partition>, keys: &str) -> u64 {
     put(partition, keys).await;
     let dirty_log = partition.dirty_log(2_000).await.expect("readable").expect("due");
     let cleaner = Cleaner::new(rt, CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 });
@@ -58,6 +58,7 @@ fn bounds(compacted_below: i64, removed_below: i64) -> CompactionBounds {
     CompactionBounds {
         compacted_below: Offset(compacted_below),
         removed_below: Offset(removed_below),
+        lacks_keys_since: None,
     }
 }
 
@@ -363,12 +364,22 @@ fn old_segments_go_without_a_retention_check_when_others_take_the_room() {
 #[test]
 fn an_unfinished_copy_that_leads_makes_every_follower_copy_it() {
     sim::run(1, async |rt| {
-        let partition = Kit::start(&rt).await.lead(config(), 0).await;
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
         put(&partition, "ab").await;
         partition.inherit_compaction(bounds(50, 0)).await.expect("saved");
         assert!(partition.lacks_successors());
         partition.become_leader(alone(1)).expect("a new epoch");
-        assert_eq!((partition.compacted(), partition.lacks_successors()), (bounds(2, 3), false));
+        let lacks_keys_since = Some(LeaderEpoch(1));
+        let expected = CompactionBounds { lacks_keys_since, ..bounds(2, 3) };
+        assert_eq!((partition.compacted(), partition.lacks_successors()), (expected, false));
+        // A follower may return after any number of passes and restarts.
+        compact_after(&rt, &partition, "acdef").await;
+        partition.close().await.expect("closed");
+        kit.stop(1).await;
+        drop((partition, kit));
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        assert_eq!(partition.compacted(), CompactionBounds { lacks_keys_since, ..bounds(6, 3) });
     });
 }
 
