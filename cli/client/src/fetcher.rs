@@ -10,6 +10,7 @@ use anyhow::Result;
 use engine::compress::Codecs;
 use lean::{SortedMap, SortedSet};
 use wire::error_code::ErrorCode;
+use wire::msg::fetch::FetchPartition;
 
 use crate::batches::{OPENED_BYTES_MAX, Source, read_batches};
 use crate::cluster::{Cluster, Topic, missing};
@@ -19,6 +20,7 @@ use crate::format::RecordVisitor;
 use crate::offsets::{EARLIEST, LATEST, all_at};
 use crate::partitions::{TopicPartition, by_topic};
 use crate::times::now_ms;
+use crate::truncation::{Trail, epoch_ends};
 
 /// The backoff before a retry after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -76,6 +78,8 @@ pub struct Fetcher {
     codecs: Codecs,
     /// Next offset to read, by partition.
     positions: SortedMap<TopicPartition, i64>,
+    /// What was read before each position. It outlasts the position, for the last commit.
+    trails: SortedMap<TopicPartition, Trail>,
     reset: Reset,
     /// Skip aborted transactions, and stop at the last stable offset.
     read_committed: bool,
@@ -96,6 +100,7 @@ impl Fetcher {
             topics: SortedMap::new(),
             codecs: Codecs::default(),
             positions: SortedMap::new(),
+            trails: SortedMap::new(),
             reset,
             read_committed: false,
             waits_for_topics: false,
@@ -128,8 +133,19 @@ impl Fetcher {
 
     /// Reads a partition from `offset` on.
     pub fn seek(&mut self, at: TopicPartition, offset: i64) {
+        self.resume(at, offset, -1);
+    }
+
+    /// Like [`Fetcher::seek`], if the record before `offset` had this leader epoch when it was read.
+    pub(crate) fn resume(&mut self, at: TopicPartition, offset: i64, epoch: i32) {
         self.stale |= !self.topics.contains_key(&at.topic);
+        self.trails.insert(at.clone(), Trail::committed(offset, epoch));
         self.positions.insert(at, offset);
+    }
+
+    /// The leader epoch of the record before `offset`, if that was read.
+    pub(crate) fn epoch_before(&self, at: &TopicPartition, offset: i64) -> Option<i32> {
+        self.trails.get(at)?.epoch_before(offset)
     }
 
     /// Stops reading these partitions and returns their positions.
@@ -175,15 +191,18 @@ impl Fetcher {
         if self.stale {
             self.refresh()?;
         }
-        let mut leaders: SortedMap<i32, Vec<(TopicPartition, i64)>> = SortedMap::new();
-        for (at, &offset) in &self.positions {
+        let mut leaders: SortedMap<i32, Vec<TopicPartition>> = SortedMap::new();
+        for at in self.positions.keys() {
             match self.leader_of(at) {
-                Some(leader) => leaders.entry(leader).or_default().push((at.clone(), offset)),
+                Some(leader) => leaders.entry(leader).or_default().push(at.clone()),
                 None => self.stale = true,
             }
         }
-        for (leader, wanted) in leaders {
-            if self.poll_broker(leader, &wanted, wait_ms, visit)?.is_break() {
+        for (leader, mut wanted) in leaders {
+            self.validate(leader, &wanted)?;
+            wanted.retain(|at| self.doubted(at).is_none());
+            self.stale |= wanted.is_empty();
+            if !wanted.is_empty() && self.poll_broker(leader, &wanted, wait_ms, visit)?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -211,18 +230,68 @@ impl Fetcher {
         (partition.leader >= 0).then_some(partition.leader)
     }
 
+    /// The partition's leader epoch in the last metadata; −1 if it is unknown.
+    fn epoch_of(&self, at: &TopicPartition) -> i32 {
+        let partition = self.topics.get(&at.topic).and_then(|it| it.partition(at.partition));
+        partition.map_or(-1, |it| it.leader_epoch)
+    }
+
+    /// The current leader epoch and the epoch to look up, if the position has to be validated.
+    fn doubted(&self, at: &TopicPartition) -> Option<(i32, i32)> {
+        let current = self.epoch_of(at);
+        Some((current, self.trails.get(at)?.doubted(current)?))
+    }
+
+    /// After a change of the leader epoch, moves each position back to where the leader's log diverges from what was read.
+    fn validate(&mut self, leader: i32, partitions: &[TopicPartition]) -> Result<()> {
+        let doubted = partitions.iter().filter_map(|at| Some((at.clone(), self.doubted(at)?)));
+        let doubted: Vec<_> = doubted.collect();
+        if doubted.is_empty() {
+            return Ok(());
+        }
+        for (at, code, end) in epoch_ends(self.cluster.broker(leader)?, &doubted)? {
+            if code.is_retriable() {
+                self.stale = true;
+                continue;
+            }
+            // After another error the end is unknown, and the Fetch reports what is wrong.
+            let current = self.epoch_of(&at);
+            let Some((trail, position)) = self.trails.get_mut(&at).zip(self.positions.get_mut(&at))
+            else {
+                continue;
+            };
+            let common = trail.validate(current, end, *position);
+            if common < *position {
+                eprintln!(
+                    "odradek: {at} was truncated, so offsets {common} to {} no longer have the records that they \
+                     had; resuming at {common}",
+                    *position - 1
+                );
+                *position = common;
+            }
+        }
+        Ok(())
+    }
+
     fn poll_broker(
         &mut self,
         leader: i32,
-        wanted: &[(TopicPartition, i64)],
+        wanted: &[TopicPartition],
         wait_ms: i32,
         visit: &mut RecordVisitor<'_>,
     ) -> Result<ControlFlow<()>> {
         let is_brief = self.cluster.is_brief();
         let opened_bytes_max = if is_brief { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
-        let partition = |(index, offset)| fetch::partition(index, offset, PARTITION_BYTES_MAX);
+        let partition = |(index, (offset, current_leader_epoch))| FetchPartition {
+            current_leader_epoch,
+            ..fetch::partition(index, offset, PARTITION_BYTES_MAX)
+        };
+        let epochs: SortedMap<_, _> =
+            wanted.iter().map(|at| (at.clone(), self.epoch_of(at))).collect();
         let mut topics = Vec::new();
-        for (name, offsets) in by_topic(wanted.iter().map(|(at, offset)| (at, *offset))) {
+        for (name, offsets) in
+            by_topic(epochs.iter().map(|(at, it)| (at, (self.positions[at], *it))))
+        {
             topics.push((&self.topics[name], offsets.into_iter().map(partition).collect()));
         }
         let read_committed = self.read_committed;
@@ -242,7 +311,12 @@ impl Fetcher {
             check(code.0, &format!("partition {at}"))?;
             let Some(position) = self.positions.get_mut(&at) else { continue };
             let source = Source { at: &at, aborted: fetched.aborted, opened_bytes_max };
-            if read_batches(&mut self.codecs, fetched.bytes, source, position, visit)?.is_break() {
+            let from = *position;
+            let flow = read_batches(&mut self.codecs, fetched.bytes, source, position, visit);
+            if let Some((trail, &current)) = self.trails.get_mut(&at).zip(epochs.get(&at)) {
+                trail.note(current, fetched.bytes, from..*position);
+            }
+            if flow?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -269,7 +343,7 @@ impl Fetcher {
                 let was = self.positions[at];
                 eprintln!("odradek: offset {was} of {at} is out of range; resuming at {offset}");
             }
-            self.positions.extend(found);
+            found.into_iter().for_each(|(at, offset)| self.seek(at, offset));
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -61,5 +61,6 @@ pub mod throttles;
 pub mod times;
 pub mod topics;
 pub mod transactions;
+mod truncation;
 pub mod units;
 pub mod users;

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::conn::{check, code_of};
 use crate::fetcher::{Fetcher, Reset};
 use crate::format::RecordVisitor;
-use crate::groups::{Groups, may_pass};
+use crate::groups::{GroupOffset, Groups, may_pass};
 use crate::member::{Event, Member, MemberOptions};
 use crate::partitions::TopicPartition;
 
@@ -214,28 +214,26 @@ impl GroupReader {
         rewind(&mut starts, &self.lost);
         for at in &new {
             self.lost.remove(at);
-            if let Some(&offset) = known.get(at) {
+            if let Some(&GroupOffset { offset, .. }) = known.get(at) {
                 self.committed.insert(at.clone(), offset);
                 starts.insert(at.clone(), offset);
             }
         }
         for (at, offset) in starts {
             self.skipped.remove(&at);
-            self.fetcher.seek(at, offset);
+            let epoch = known.get(&at).map_or(-1, |it| it.leader_epoch);
+            self.fetcher.resume(at, offset, epoch);
         }
         Ok(())
     }
 
-    fn member_offsets(&mut self) -> Result<SortedMap<TopicPartition, i64>> {
+    fn member_offsets(&mut self) -> Result<SortedMap<TopicPartition, GroupOffset>> {
         // Retry, because the member epoch may be bumped while the request is in flight.
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();
             match self.groups.offsets_for(&self.group, &identity.committer()) {
                 Err(error) if code_of(&error) == ErrorCode::STALE_MEMBER_EPOCH => {}
-                found => {
-                    let found = found?.into_iter();
-                    return Ok(found.map(|(at, committed)| (at, committed.offset)).collect());
-                }
+                found => return found,
             }
         }
         bail!("group {}: the member epoch keeps changing", self.group)
@@ -249,10 +247,12 @@ impl GroupReader {
             }
         }
         positions.retain(|at, offset| self.committed.get(at) != Some(offset));
+        // With the epochs, the group's next reader notices a truncation.
+        let epoch = |at: &TopicPartition, offset| self.fetcher.epoch_before(at, offset);
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();
             let by = identity.committer();
-            let outcomes = match self.groups.commit(&self.group, &by, &positions) {
+            let outcomes = match self.groups.commit(&self.group, &by, &positions, &epoch) {
                 // The next commit retries these offsets.
                 Err(error) if may_pass(&error) => return Ok(()),
                 outcomes => outcomes?,

@@ -180,7 +180,7 @@ fn at_time(groups: &mut Groups, partitions: &SortedSet<TopicPartition>, ms: i64)
 }
 
 pub fn commit(groups: &mut Groups, name: &str, offsets: &Offsets) -> Result<()> {
-    let outcomes = groups.commit(name, &Committer::ADMINISTRATOR, offsets)?;
+    let outcomes = groups.commit(name, &Committer::ADMINISTRATOR, offsets, &|_, _| None)?;
     let errors = || outcomes.iter().filter(|(_, code)| !code.is_ok());
     let failed: Vec<_> = errors().map(|(at, code)| format!("{at}: {}", code.name())).collect();
     if let Some((_, code)) = errors().next() {

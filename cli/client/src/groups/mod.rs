@@ -209,12 +209,13 @@ impl Groups {
         found.with_context(|| format!("group {group}"))
     }
 
-    /// Commits offsets for a group.
+    /// Commits offsets for a group, each with the leader `epoch` of the record before it, if that is known.
     pub(crate) fn commit(
         &mut self,
         group: &str,
         by: &Committer<'_>,
         wanted: &SortedMap<TopicPartition, i64>,
+        epoch: &dyn Fn(&TopicPartition, i64) -> Option<i32>,
     ) -> Result<Outcomes> {
         if wanted.is_empty() {
             return Ok(Outcomes::new());
@@ -223,7 +224,7 @@ impl Groups {
             self.set_starts(group, wanted)?;
             return Ok(wanted.keys().map(|at| (at.clone(), ErrorCode::NONE)).collect());
         }
-        self.call(group, |conn, _| offsets::commit(conn, group, by, wanted))
+        self.call(group, |conn, _| offsets::commit(conn, group, by, wanted, epoch))
     }
 
     /// Deletes a group's committed offsets for these partitions.

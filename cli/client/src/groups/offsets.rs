@@ -103,14 +103,20 @@ pub(super) fn commit(
     group: &str,
     by: &Committer<'_>,
     offsets: &SortedMap<TopicPartition, i64>,
+    epoch: &dyn Fn(&TopicPartition, i64) -> Option<i32>,
 ) -> Result<Outcomes> {
-    let partition = |(partition_index, committed_offset)| OffsetCommitRequestPartition {
-        partition_index,
-        committed_offset,
-        committed_metadata: Some(""),
-        ..Default::default()
+    let partition = |(partition_index, (committed_offset, committed_leader_epoch))| {
+        OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset,
+            committed_leader_epoch,
+            committed_metadata: Some(""),
+            ..Default::default()
+        }
     };
-    let topics = by_topic(offsets.iter().map(|(at, offset)| (at, *offset))).into_iter();
+    let offsets =
+        offsets.iter().map(|(at, &offset)| (at, (offset, epoch(at, offset).unwrap_or(-1))));
+    let topics = by_topic(offsets).into_iter();
     let topics = topics.map(|(name, of)| OffsetCommitRequestTopic {
         name,
         partitions: of.into_iter().map(partition).collect::<Vec<_>>().into(),
