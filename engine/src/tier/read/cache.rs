@@ -45,7 +45,7 @@ pub(super) struct Cache {
     pub(super) next_sweep: Option<Promise>,
 }
 
-/// A search for aborted transactions that waits for a layout. It goes on from there, because the layouts of
+/// A search for aborted transactions that waits for a download. It goes on from there, because the layouts of
 /// all the segments that a long transaction spans may not fit at once.
 #[derive(Clone)]
 pub(super) struct TxnSearch {
@@ -53,6 +53,8 @@ pub(super) struct TxnSearch {
     pub(super) offset: i64,
     /// The segment before that offset, which is another segment after an unclean election.
     pub(super) last: Uuid,
+    /// The segment at that offset and the next page of its index, if earlier pages are searched.
+    pub(super) page: Option<(Uuid, usize)>,
     pub(super) found: Vec<AbortedTxn>,
     pub(super) used: Instant,
 }

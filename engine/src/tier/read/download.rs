@@ -139,7 +139,8 @@ impl Tier {
 
     /// Repeats the download once after damage, which may have happened on the way.
     async fn download_range(&self, job: &RangeJob) -> Result<Slice, StoreError> {
-        let key = &job.layout.key;
+        let is_page = job.layout.txn_page(&job.range).is_some();
+        let key = if is_page { &job.layout.indexes_key } else { &job.layout.key };
         let download = || {
             self.retry(ATTEMPTS, async |store| {
                 let (layout, range) = (Arc::clone(&job.layout), job.range.clone());
@@ -198,7 +199,8 @@ impl Tier {
             cached.lacks_memory = false;
         }
         let indexes = self.download_indexes(&names, expected).await;
-        let layout = indexes.and_then(|indexes| Layout::new(&segment, names, indexes));
+        let txn_page = Limits::of(&self).txn_page;
+        let layout = indexes.and_then(|indexes| Layout::new(&segment, names, indexes, txn_page));
         let layout = layout.map_err(|error| at(segment.start, segment.end, error));
         let (cache, now) = (&mut *self.reader.cache.borrow_mut(), self.rt.now());
         let (bytes, load) = match layout {

@@ -136,7 +136,11 @@ impl Tier {
         }
         drop(bytes);
         match self.retry(ATTEMPTS, async |store| store.head(key).await).await? {
-            len @ ..=BYTES_MAX => self.download(key, 0..len).await,
+            len @ ..=BYTES_MAX => {
+                let is_large = len > expected as u64 + super::Limits::of(self).range;
+                let _turn = if is_large { Some(self.reader.large_turn.lock().await) } else { None };
+                self.download(key, 0..len).await
+            }
             len => Err(damaged(key, format!("it has {len} bytes, and the limit is {BYTES_MAX}"))),
         }
     }

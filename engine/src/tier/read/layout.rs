@@ -4,9 +4,10 @@
 use std::ops::Range;
 
 use super::indexes::{SegmentIndexes, damaged};
+use super::txn_pages::TxnPage;
 use super::{RANGE_MIN, size};
 use crate::batch::legacy::{stored_checksum_holds, stored_header};
-use crate::checksum::BLOCK_BYTES;
+use crate::checksum::{BLOCK_BYTES, crc32c};
 use crate::formats::index::{OffsetIndex, TimeIndex};
 use crate::formats::sidecar::{PageOwner, Sidecar};
 use crate::producer::snapshot;
@@ -21,6 +22,7 @@ use crate::tier::record::RemoteSegment;
 pub(super) struct Layout {
     /// The name of the `.log` object.
     pub(super) key: String,
+    pub(super) indexes_key: String,
     pub(super) first_offset: i64,
     pub(super) last_offset: i64,
     pub(super) file_bytes: u64,
@@ -30,7 +32,9 @@ pub(super) struct Layout {
     marks: Vec<(u32, u32)>,
     times: TimeIndex,
     sidecar: Option<Sidecar>,
+    /// The aborted transactions, unless they are so many that they have pages.
     pub(super) txns: TxnIndex,
+    pub(super) txn_pages: Vec<TxnPage>,
     /// Where the oldest transaction began that is open at the segment's end: `i64::MAX` if there
     /// is none, and `i64::MIN` if that is unknown.
     pub(super) open_since: i64,
@@ -56,6 +60,7 @@ impl Layout {
         segment: &RemoteSegment,
         names: ObjectNames,
         indexes: SegmentIndexes,
+        txns_in_page: usize,
     ) -> Result<Self, StoreError> {
         let manifest = &indexes.manifest;
         let file_bytes = manifest.chunks.file_bytes();
@@ -79,8 +84,10 @@ impl Layout {
         });
         let sidecar = sidecar(indexes.sidecar(), segment.start)
             .filter(|sidecar| has_whole_blocks && sidecar.covered() == file_bytes);
+        let txn_pages = TxnPage::all(&indexes, txns_in_page);
         Ok(Self {
             key: names.log,
+            indexes_key: names.indexes,
             first_offset: segment.start,
             last_offset: segment.end,
             file_bytes,
@@ -88,7 +95,8 @@ impl Layout {
             marks: thin_offsets(&offsets.unwrap_or_default(), file_bytes),
             times: thin_times(&times.unwrap_or_default()),
             sidecar,
-            txns: indexes.txns,
+            txns: if txn_pages.is_empty() { indexes.txns } else { TxnIndex::default() },
+            txn_pages,
             open_since,
         })
     }
@@ -97,10 +105,18 @@ impl Layout {
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>()
             + self.key.len()
+            + self.indexes_key.len()
+            + self.txn_pages.len() * size_of::<TxnPage>()
             + self.marks.len() * 8
             + self.times.len() * 16
             + self.sidecar.as_ref().map_or(0, |sidecar| sidecar.count() * 4)
             + size_of_val::<[AbortedTxn]>(self.txns.entries())
+    }
+
+    /// The page of aborted transactions that a cached range stands for, if it has no records.
+    pub(super) fn txn_page(&self, range: &Range<u64>) -> Option<&TxnPage> {
+        let at = self.txn_pages.binary_search_by_key(&range.start, |page| page.cached().start);
+        self.txn_pages.get(at.ok()?)
     }
 
     pub(super) fn has_sidecar(&self) -> bool {
@@ -178,6 +194,12 @@ impl Layout {
         range: &Range<u64>,
         stored: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
+        if let Some(page) = self.txn_page(range) {
+            let is_intact = crc32c(&stored) == page.crc;
+            return is_intact
+                .then_some(stored)
+                .ok_or_else(|| "it does not match its checksum".into());
+        }
         let len = size(range.end - range.start);
         let bytes =
             if self.compressed.is_some() { manifest::unpack(&stored, len)? } else { stored };

@@ -17,7 +17,6 @@ use super::{Limits, Miss, RANGE_MIN, RemoteLog, size};
 use crate::batch::ReadRange;
 use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::buf::Slice;
-use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 use crate::rt::Instant;
 use crate::tier::Tier;
@@ -177,18 +176,27 @@ impl<'a> Lookup<'a> {
         found: &mut Vec<AbortedTxn>,
     ) -> Result<Option<i64>, Miss> {
         let key = (self.log.key(), from, until);
+        let is_at =
+            |offset, id| self.log.segment_at(offset).is_some_and(|segment| segment.id == id);
         let is_valid = |it: &&TxnSearch| {
-            self.log.segment_at(it.offset - 1).is_some_and(|segment| segment.id == it.last)
+            (it.offset == from || is_at(it.offset - 1, it.last))
+                && it.page.is_none_or(|(id, _)| is_at(it.offset, id))
         };
         let mut search = match self.cache.txn_searches.get(&key).filter(is_valid) {
             Some(begun) => TxnSearch { used: self.now, ..begun.clone() },
-            None => TxnSearch { offset: from, last: Uuid::ZERO, found: Vec::new(), used: self.now },
+            None => TxnSearch {
+                offset: from,
+                last: Uuid::ZERO,
+                page: None,
+                found: Vec::new(),
+                used: self.now,
+            },
         };
         let local = self.search_txns(&mut search, until);
         let searches = &mut self.cache.txn_searches;
         if local.is_ok() {
             found.append(&mut search.found);
-        } else if search.offset > from
+        } else if (search.offset > from || search.page.is_some())
             && (searches.len() < WAITING_MAX || searches.contains_key(&key))
         {
             searches.insert(key, search);
@@ -206,11 +214,10 @@ impl<'a> Lookup<'a> {
             };
             skipped = if layout.is_some() { 0 } else { skipped + 1 };
             // A transaction that a later segment aborts is open at the end of this segment.
-            let is_last = |layout: Arc<Layout>| {
-                layout.txns.collect(Offset(search.offset), Offset(until), &mut search.found)
-                    || layout.open_since >= until
-            };
-            if layout.is_some_and(is_last) {
+            if let Some(layout) = layout
+                && (self.collect_txns(self.key(&segment), &layout, search, until)?
+                    || layout.open_since >= until)
+            {
                 return Ok(None);
             }
             (search.offset, search.last) = (segment.end + 1, segment.id);
@@ -257,7 +264,7 @@ impl<'a> Lookup<'a> {
         layout
     }
 
-    fn layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Miss> {
+    pub(super) fn layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Miss> {
         if let Some(layout) = self.cached_layout(segment) {
             return layout;
         }
@@ -383,7 +390,7 @@ fn take(
 }
 
 /// The downloads that wait for memory on one core. Further readers repeat their lookups later.
-const WAITING_MAX: usize = 4096;
+pub(super) const WAITING_MAX: usize = 4096;
 /// After so many segments without aborted transactions, one's indexes are downloaded anyway, because
 /// its producer snapshot can end a search that would otherwise visit the whole catalog.
 const SKIPPED_MAX: usize = 16;

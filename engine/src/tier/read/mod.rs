@@ -23,6 +23,7 @@ mod lookup;
 mod single;
 #[cfg(test)]
 mod tests;
+mod txn_pages;
 mod walk;
 
 use std::cell::RefCell;
@@ -36,6 +37,7 @@ use super::Tier;
 use super::names::ObjectNames;
 use super::record::RemoteSegment;
 use crate::ids::TopicId;
+use crate::producer::txn_index::ENTRY_BYTES;
 use crate::rt::store::StoreError;
 use crate::waiters::FifoLock;
 use cache::Cache;
@@ -47,6 +49,8 @@ pub(crate) struct Reader {
     quota: RefCell<Option<Quota>>,
     /// Orders the downloads that wait for the quota.
     quota_turn: FifoLock,
+    /// Held while an `.indexes` object is downloaded that is far larger than its reservation.
+    large_turn: FifoLock,
 }
 
 type Quota = Box<dyn Fn(usize) -> Duration>;
@@ -102,6 +106,8 @@ struct Limits {
     layouts: usize,
     /// The largest reservation: 32 MiB. A larger one could wait for ever beside the layouts.
     reservation: usize,
+    /// The entries in a page of a long index of aborted transactions: 256 KiB of them.
+    txn_page: usize,
 }
 
 impl Limits {
@@ -113,6 +119,7 @@ impl Limits {
             ahead: memory as u64 / 16 * 9,
             layouts: memory / 4,
             reservation: memory / 2,
+            txn_page: ((memory / 256).min(256 << 10) / ENTRY_BYTES).max(256),
         }
     }
 }

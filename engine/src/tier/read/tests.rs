@@ -125,6 +125,21 @@ fn a_transaction_may_span_more_segments_than_have_room_for_their_indexes() {
 }
 
 #[test]
+fn a_reader_gets_on_although_one_index_takes_the_memory_of_all_layouts() {
+    for (from, until) in [(0, 10), (250, 900), (990, 1_000)] {
+        let searched = outcome(Segments(3), 1_000, move |lookup| {
+            // Each attempt of a fetch begins with the layout of its records.
+            lookup.layout(&Segments(3).segment_at(from).expect("there"))?;
+            let mut found = Vec::new();
+            lookup.aborted(from, until, &mut found)?;
+            assert!(lookup.cache.layout_bytes <= lookup.limits.layouts);
+            Ok(found.iter().map(|txn| txn.first.0).collect::<Vec<_>>())
+        });
+        assert_eq!(searched.expect("searched"), Vec::from_iter(from..until));
+    }
+}
+
+#[test]
 fn an_upload_gets_the_memory_of_ranges_whose_reader_has_left() {
     let world = World::new(1, SimOptions::default());
     let tier = small_tier(&world);
