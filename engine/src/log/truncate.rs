@@ -71,7 +71,7 @@ impl Log {
             return Ok(());
         }
         let is_counted = self.report_lost_remote(end.max(self.log_start()), committed);
-        let end = end.max(self.local_start());
+        let (is_remote, end) = (end < self.local_start(), end.max(self.local_start()));
         self.clear_leftover().await?;
         self.appender().drain().await?;
         let floor = Rc::clone(&self.segments.starting_at(end)[0]);
@@ -95,6 +95,7 @@ impl Log {
         let failed = |error| self.fail(&format!("cannot truncate: {error}"));
         let committed = committed.min(self.log_end());
         if new_end >= committed && keeps_all_as.is_none() {
+            self.record_lower_end(new_end, is_remote).await;
             return self.cut_files(&floor, position, new_end).await.map_err(failed);
         }
         let label = keeps_all_as.unwrap_or(aside::TRUNCATED);
@@ -109,7 +110,27 @@ impl Log {
             self.site.cx.metrics.committed_truncations.add((!is_counted).into());
             self.report_lost_commits(new_end, committed);
         }
+        self.record_lower_end(new_end, is_remote).await;
         self.cut(&floor, position, new_end, Later::SetAside(label)).await.map_err(failed)
+    }
+
+    /// Takes the records from `end` on out of the checkpoint's committed ones, or a start after a crash would report
+    /// them as lost. A log that is truncated into its remote part begins again at its log start offset.
+    async fn record_lower_end(&self, end: i64, is_remote: bool) {
+        let end = if is_remote { self.log_start() } else { end };
+        // The metadata log's high watermark is not the quorum's.
+        if self.site.is_metadata() {
+            return;
+        }
+        if self.high_watermark.get() > end {
+            // A capture that is under way must not bring the old high watermark back.
+            self.truncations.update(|count| count + 1);
+        }
+        // If a gap comes before `end`, the next start finds the log's end anywhere in that segment.
+        let has_gaps = self.may_lack(end) || self.mirrored().allows_gap_before(end);
+        let segment = self.segments.at(end - 1).filter(|_| has_gaps);
+        let lowest = segment.map_or(end, |it| it.base.max(self.log_start()).min(end));
+        self.site.dir().lower_committed_end(self, end, lowest).await;
     }
 
     /// Returns whether there was a loss.

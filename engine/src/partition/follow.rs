@@ -422,7 +422,7 @@ impl Partition {
         unfinished.done();
         truncated?;
         if self.log.log_end() < committed && !matches!(keep, Keep::Nothing) {
-            // After a crash, the old checkpoint would report these records as lost.
+            // The old entry no longer fits the log, so a start after a crash would have to read more.
             self.log.checkpoint_soon();
         }
         // The producer state was rebuilt; mark the transactions that end below the high watermark

@@ -109,6 +109,19 @@ impl Ledger {
         }
     }
 
+    /// Lowers the high watermark of a log's entry to `to`, if the entry shows committed records from offset `end`
+    /// on. Returns whether it did.
+    fn lower_committed(&self, key: Key, end: i64, to: i64) -> bool {
+        let mut entries = self.entries.borrow_mut();
+        let entry = entries.get_mut(&key).map(|known| &mut known.entry);
+        let Some(entry) = entry.filter(|it| it.offset.min(it.high_watermark) > end) else {
+            return false;
+        };
+        entry.high_watermark = to;
+        self.unwritten.borrow_mut().insert(key);
+        true
+    }
+
     /// Like `forget`, but keeps an entry that this run has written.
     pub(super) fn forget_inherited(&self, key: Key) -> bool {
         let is_inherited = self.entries.borrow().get(&key).is_some_and(|known| known.inherited);
@@ -203,6 +216,17 @@ impl LogDir {
     pub fn committed_end(&self, topic_id: TopicId, partition: PartitionId) -> Option<Offset> {
         let entries = self.contents.entries_of(topic_id, partition.0);
         entries.map(|entry| Offset(entry.offset.min(entry.high_watermark))).max()
+    }
+
+    /// Durably lowers a log's [committed end](LogDir::committed_end) to `to`, if it is above `end`. This captures
+    /// nothing, so the caller may hold the log's locks.
+    pub(in crate::log) async fn lower_committed_end(self: &Rc<Self>, log: &Log, end: i64, to: i64) {
+        // A full disk must not keep a follower from truncating.
+        if self.ledger.lower_committed(log.key(), end, to)
+            && let Err(error) = Box::pin(self.write_ledger()).await
+        {
+            tracing::warn!(log = &*log.site.name, %error, "failed to write a checkpoint before a truncation, so a start after a crash may report the truncated records as lost");
+        }
     }
 
     /// Whether this core could open all of its logs in this directory.

@@ -16,7 +16,7 @@ use crate::cx::{EngineCx, EngineLimits};
 use crate::ids::{CoreId, LeaderEpoch, Offset, PartitionId};
 use crate::log::dir::{DirContents, LogDir};
 use crate::partition::*;
-use crate::rt::sim::{Crash, NodeId, SimOptions, World};
+use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
 
 fn begin_run(world: &World, node: NodeId) -> Arc<DirContents> {
     on(world, node, async |rt| {
@@ -84,6 +84,36 @@ fn a_truncation_below_the_high_watermark_is_no_loss_at_the_next_start() {
             Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens").expected_end()
         });
         assert_eq!(expected, Offset(2), "from {before:?} to {after:?}");
+    }
+}
+
+#[test]
+fn a_crash_right_after_a_truncation_of_committed_records_is_no_loss() {
+    for is_writable in [true, false] {
+        let (world, node) = world(1);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.lead(TopicConfig::default(), 0).await;
+            for tag in 0..5 {
+                produce(&partition, batch(tag, 1, 100)).await;
+            }
+            kit.dir.checkpoint().await.expect("written");
+            if !is_writable {
+                let file = Path::new(ROOT).join("odradek-core-0.checkpoint");
+                disk.fail_always(node, &file, DiskOp::Write);
+            }
+            // Unlike the partition, the log starts no checkpoint afterwards.
+            partition.log.truncate_keeping(2, 5).await.expect("cut");
+            disk.clear_faults(node);
+        });
+        crash(&world, node, Crash::PowerLoss);
+        let ends = on(&world, node, async |rt| {
+            let log = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
+            (log.offsets().log_end.0, log.expected_end().0)
+        });
+        assert_eq!(ends, (2, if is_writable { 2 } else { 5 }));
     }
 }
 
