@@ -30,8 +30,18 @@ type Skipped = Vec<(i64, Range<i64>)>;
 pub(super) fn replay(
     producers: &mut ProducerStates,
     found: &Found,
+    log_start: i64,
     now_ms: i64,
 ) -> SmallVec<[AbortedTxn; 1]> {
+    let header = &found.header;
+    // No repair brings back a marker below the log start offset, and leaves a gap or an empty batch instead. The
+    // transactions that are open here have only deleted records, and one that goes on is opened by its next batch.
+    if producers.end().0 < log_start
+        && (header.base_offset > producers.end()
+            || header.records_count == 0 && !header.has_producer())
+    {
+        producers.forget_deleted_txns(Offset(log_start));
+    }
     let mut marker = None;
     if let Some(bytes) = found.control.as_ref().filter(|_| !found.header.has_producer())
         && BatchView::decode(bytes).is_ok_and(|view| is_producer_reset(&view))
@@ -245,7 +255,7 @@ impl Log {
                 let apply = |found: &Found| {
                     // The log start offset may lie inside a batch, whose transaction still needs its marker.
                     if found.header.next_offset().0 > from {
-                        let _ = replay(&mut producers, found, rt.wall_ms());
+                        let _ = replay(&mut producers, found, self.log_start(), rt.wall_ms());
                     }
                 };
                 let holes =

@@ -213,7 +213,8 @@ impl Recovery<'_> {
         self.next = header.next_offset().0;
         if base >= self.producers_from {
             let now = self.site.cx.rt.wall_ms();
-            let aborted = replay(&mut self.producers, found, now);
+            let log_start = self.log_start(0, 0, None);
+            let aborted = replay(&mut self.producers, found, log_start, now);
             segment.note_aborted(&aborted);
         }
         Ok(())

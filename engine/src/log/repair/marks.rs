@@ -262,6 +262,12 @@ impl Repairer<'_> {
         self.log.check_open()?;
         let is_there = |base: &i64| self.log.segments.get(*base).is_some();
         let marks = &self.log.repair.marks;
+        let first = self.log.segments.first_base();
+        let is_deleted = marks.segments.borrow().first().is_some_and(|base| *base < first);
+        if is_deleted && marks.lacks_batches_below(first) && marks.unstable_from.get().is_some() {
+            // Retention came before the repair. Only a replay ends the transactions whose markers were skipped.
+            marks.insert(self.log.markable_from(first));
+        }
         marks.segments.borrow_mut().retain(is_there);
         if marks.segments.borrow().is_empty() {
             marks.skipped.borrow_mut().clear();

@@ -57,6 +57,7 @@ impl Repairer<'_> {
         let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
         let mut producers = self.stored_producers(earlier, segments[0].base).await?;
         let mut segment = Rc::clone(&self.log.segments.starting_at(producers.end().0)[0]);
+        self.forget_deleted_txns(&mut producers, &segment, truncations).await?;
         // An interrupted replay resumes at this segment.
         let mut marked = segment.base;
         loop {
@@ -117,6 +118,29 @@ impl Repairer<'_> {
             }
             segment = self.log.segments.at(end).expect("a log has a segment");
         }
+    }
+
+    /// Corrects the snapshot at the start of `segment`, if a hole before it was deleted unrepaired. A transaction whose
+    /// marker was there would stay open. It has no records left, so its outcome does not matter.
+    async fn forget_deleted_txns(
+        &self,
+        producers: &mut ProducerStates,
+        segment: &Rc<Segment>,
+        truncations: u64,
+    ) -> Result<(), LogError> {
+        let (log, log_start) = (self.log, self.log.log_start());
+        if !log.repair.marks.lacks_batches_below(log_start.min(segment.base))
+            || !producers.forget_deleted_txns(Offset(log_start))
+        {
+            return Ok(());
+        }
+        let _files = log.side_files_lock.lock().await;
+        log.check_open()?;
+        if truncations != log.truncations.get() || !log.segments.contains(segment) {
+            return Err(LogError::Retry);
+        }
+        let saved = log.save_snapshot(segment.base, &producers.snapshot()).await;
+        saved.map_err(|error| LogError::io("write", &segment.path(FileKind::Snapshot), &error))
     }
 
     /// Whether a transaction is open in the `stored` snapshot only because a hole has hidden its marker.
@@ -183,7 +207,14 @@ impl Repairer<'_> {
         loop {
             self.log.check_open()?;
             match walk.next().await? {
-                Step::Batch(found) => aborted.extend(replay(producers, &found, cx.rt.wall_ms())),
+                Step::Batch(found) => {
+                    aborted.extend(replay(
+                        producers,
+                        &found,
+                        self.log.log_start(),
+                        cx.rt.wall_ms(),
+                    ));
+                }
                 Step::Hole(_) => {
                     segment.health.suspect();
                     return Ok(None);

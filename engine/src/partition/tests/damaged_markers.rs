@@ -1,6 +1,7 @@
 //! Transactions whose markers or records are damaged.
 
 use std::ops::Range;
+use std::path::Path;
 use std::rc::Rc;
 
 use config::TopicConfig;
@@ -13,7 +14,7 @@ use super::restart::{on, world};
 use crate::batch::control::EndTxnMarker;
 use crate::batch::{BatchOptions, Batches};
 use crate::buf::Slice;
-use crate::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
+use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, NodeId, World};
@@ -105,7 +106,7 @@ pub(super) async fn damage(rt: &Rt, log: &[u8], offsets: Range<usize>, how: Dama
 
 /// The offsets of the transactional records that a `read_committed` consumer gets before it has to wait.
 pub(super) async fn committed(partition: &Rc<Partition>) -> Vec<i64> {
-    let (mut offsets, mut next) = (Vec::new(), 0);
+    let (mut offsets, mut next) = (Vec::new(), partition.offsets().log_start.0);
     let spec = |next| ReadSpec { up_to: ReadBound::LastStable, ..from(next, 100_000) };
     while let Ok(mut read) = partition.read(spec(next)).await
         && read.bytes > 0
@@ -207,6 +208,49 @@ fn a_transaction_that_is_open_at_a_hole_is_not_served_until_the_repair() {
 }
 
 #[test]
+fn a_skipped_marker_that_is_deleted_before_its_repair_leaves_no_transaction_open() {
+    // The marker at offset 2 is damaged. Producer 2 goes on across it, and aborts.
+    let rest = [Roll, Data(2), Data(0), Abort(2), Commit(0)];
+    let steps = [&[Data(1), Data(2), Commit(1), Step::Large][..], &rest].concat();
+    for (log_start, is_restarted) in [3, 4, 10].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let (world, node, log) = written(&steps, false);
+        let copy = log.clone();
+        let check = async move |rt: &Rt, partition: &Rc<Partition>, log: &[u8]| {
+            repair(rt, partition, &Copies::of(log, &[])).await;
+            let stable = partition.offsets().last_stable.0;
+            assert!(stable == 11 && !partition.needs_repair(), "from {log_start}: {stable}");
+            assert_eq!(committed(partition).await, Vec::from_iter((log_start < 5).then_some(5)));
+        };
+        on(&world, node, async move |rt| {
+            damage(&rt, &copy, 2..3, Damage::Flip).await;
+            // Without these, the start has to read the first segment.
+            drop(rt.remove_file(&file(4, "snapshot")).await);
+            drop(rt.remove_file(&Path::new(ROOT).join("odradek-core-0.checkpoint")).await);
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!(partition.offsets().last_stable.0, 0);
+            // The snapshot at offset 10 has the first transaction open.
+            partition.log.roll().await.expect("rolls");
+            produce(&partition, batch(0, 1, 10)).await;
+            partition.delete_records(Offset(log_start)).await.expect("deleted");
+            partition.housekeep(rt.wall_ms()).await.expect("applied");
+            if !is_restarted {
+                check(&rt, &partition, &copy).await;
+            }
+        });
+        world.crash(node, Crash::PowerLoss);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 2).await;
+            check(&rt, &partition, &log).await;
+            // A truncation loads an older snapshot.
+            partition.log.truncate_to(log_start).await.expect("cut");
+            assert_eq!(partition.log.producers(|it| it.first_open()), None, "from {log_start}");
+        });
+    }
+}
+
+#[test]
 fn a_transaction_that_began_in_a_hole_stays_aborted_although_an_older_snapshot_agrees() {
     let steps = [Step::Large, Step::Checkpoint, Data(1), Roll, Abort(1), Roll];
     let (world, node, log) = written(&steps, false);
@@ -239,7 +283,7 @@ fn a_snapshot_from_a_shutdown_before_the_repair_does_not_hide_a_transaction() {
         produce(&partition, batch(0, 1, 10)).await;
         repair(&rt, &partition, &Copies::intact(&log)).await;
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(3) });
-        partition.truncate_to(LeaderEpoch(3), crate::ids::Offset(4)).await.expect("cut");
+        partition.truncate_to(LeaderEpoch(3), Offset(4)).await.expect("cut");
         assert_eq!(partition.log.producers(|it| it.first_open()).map(|it| it.0), Some(1));
     });
 }
@@ -252,7 +296,7 @@ fn a_truncation_does_not_let_the_next_marker_decide_a_transaction_that_ended_in_
         let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
         repair(&rt, &partition, &Copies::of(&log, &[])).await;
-        partition.truncate_to(LeaderEpoch(1), crate::ids::Offset(3)).await.expect("cut");
+        partition.truncate_to(LeaderEpoch(1), Offset(3)).await.expect("cut");
         partition.become_leader(alone(2)).expect("a new epoch");
         let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
         let marker = EndTxnMarker { commit: false, coordinator_epoch: 0, timestamp: 5 };
