@@ -2,20 +2,47 @@
 //! it.
 
 use std::io;
+use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
+use lean::SortedSet;
 
-use super::Throttle;
 use super::dir::LogDir;
 use super::truncate::remove_if_there;
+use super::{Log, Throttle};
+use crate::cache::SegmentUid;
 use crate::error::LogError;
 
+impl Log {
+    /// Examines the closed segments whose aborted transactions have no checksum, because no read notices damage there.
+    /// Returns those that the rest of the scrub can skip.
+    async fn scrub_unconfirmed(self: &Rc<Self>, throttle: &Throttle) -> SortedSet<SegmentUid> {
+        let (cx, mut found) = (&self.site.cx, SortedSet::new());
+        // A roll may still be writing the sum.
+        drop(self.side_files_lock.lock().await);
+        let mut closed = self.segments.starting_at(self.log_start());
+        closed.pop();
+        for segment in closed {
+            if segment.has_confirmed_txns(cx, true).await.is_ok_and(|is| !is) {
+                found.insert(segment.uid);
+            }
+        }
+        cx.rt.yield_now().await;
+        match self.repairer(throttle).scrub_only(&|it| found.contains(&it.uid)).await {
+            Ok(()) => found,
+            // The rest of the scrub tries again, and reports the error.
+            Err(_) => SortedSet::new(),
+        }
+    }
+}
+
 impl LogDir {
-    /// Whether this core should scrub at once: the last process crashed, or the last scrub was interrupted or
-    /// left damage to repair.
+    /// Whether this core should scrub at once: the last process crashed, or was Kafka, whose indexes have no checksums,
+    /// or the last scrub was interrupted or left damage to repair.
     pub async fn is_scrub_due(&self) -> bool {
-        let has_crashed = self.contents().clean.is_none() && !self.contents().partitions.is_empty();
-        has_crashed || self.rt().exists(&self.scrub_file()).await.unwrap_or(true)
+        let is_unproven = self.contents().clean.is_none() || !self.is_ours();
+        is_unproven && !self.contents().partitions.is_empty()
+            || self.rt().exists(&self.scrub_file()).await.unwrap_or(true)
     }
 
     /// Durably records that a scrub is due, so that a clean restart does not cancel it.
@@ -31,8 +58,12 @@ impl LogDir {
     pub fn scrub<'a>(&'a self, throttle: &'a Throttle) -> LocalBoxFuture<'a, usize> {
         Box::pin(async move {
             let (mut damaged, mut is_complete) = (0, true);
-            for log in self.open_logs() {
-                match log.repairer(throttle).scrub().await {
+            let (logs, mut firsts) = (self.open_logs(), Vec::new());
+            for log in &logs {
+                firsts.push(log.scrub_unconfirmed(throttle).await);
+            }
+            for (log, first) in logs.into_iter().zip(firsts) {
+                match log.repairer(throttle).scrub_only(&|it| !first.contains(&it.uid)).await {
                     Ok(()) => {}
                     // The node may be shutting down: then the next start scrubs again.
                     Err(LogError::Closed) => is_complete = false,

@@ -23,6 +23,7 @@
 
 mod bounds;
 mod map;
+mod outcomes;
 pub(super) mod outdated;
 mod pass;
 mod replaced;

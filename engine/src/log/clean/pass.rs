@@ -57,7 +57,7 @@ impl<'a> Pass<'a> {
             map: OffsetMap::new(rt, first, map_memory.bytes()),
             map_memory,
             latest: first - 1,
-            txns: TxnTrack::default(),
+            txns: TxnTrack::new(log.log_start()),
             truncations: log.truncations.get(),
             now_ms,
             horizons_from_ms: now_ms.max(dirty_log.horizons_from_ms),
@@ -66,6 +66,7 @@ impl<'a> Pass<'a> {
             done: CompactionOutcome::default(),
         };
         pass.learn(dirty_log).await?;
+        pass.confirm_outcomes(pass.latest + 1).await?;
         // The outcome of a transaction decides what its records replace, and its marker may lie further on.
         let markers_end = if pass.txns.has_open() { log.high_watermark.get() } else { 0 };
         pass.compacted_below = Offset(markers_end.max(pass.latest + 1));
@@ -73,7 +74,7 @@ impl<'a> Pass<'a> {
         // files after a crash.
         log.leave_journal().await?;
         pass.record_bounds().await?;
-        pass.txns = TxnTrack::default();
+        pass.txns = TxnTrack::new(log.log_start());
         for group in pass.groups() {
             pass.clean_group(&group).await?;
         }
@@ -112,6 +113,11 @@ impl<'a> Pass<'a> {
             self.latest = self.latest.max(next - 1);
         }
         Ok(())
+    }
+
+    /// Fails unless the markers confirm what the index has said of the batches below offset `end`.
+    async fn confirm_outcomes(&mut self, end: i64) -> Result<(), LogError> {
+        self.txns.outcomes.confirm(self.log, end, &self.cleaner.throttle, self.truncations).await
     }
 
     /// Adds a batch's keys to the offset map. Returns false if they do not fit.
@@ -233,6 +239,7 @@ impl<'a> Pass<'a> {
                 self.cleaner.throttle.pause(batch.len() + out.len(), began).await;
             }
             self.done.bytes_before += segment.size();
+            self.confirm_outcomes(next).await?;
         }
         self.done.bytes_after += sink.segment.size();
         if !changed {

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::outcomes::Outcomes;
 use crate::batch::control::EndTxnMarker;
 use crate::batch::header::BatchView;
 use crate::ids::ProducerId;
@@ -20,6 +21,7 @@ pub(super) struct TxnTrack {
     aborted: BTreeMap<ProducerId, (AbortedTxn, bool)>,
     /// Producers with records in a transaction that was not aborted.
     committed: BTreeSet<ProducerId>,
+    pub(super) outcomes: Outcomes,
 }
 
 /// Whether compaction still needs a control batch.
@@ -34,6 +36,10 @@ pub(super) enum Marker {
 }
 
 impl TxnTrack {
+    pub(super) fn new(log_start: i64) -> Self {
+        Self { outcomes: Outcomes::new(log_start), ..Self::default() }
+    }
+
     /// Adds the aborted transactions from the log's index for the offsets that come next.
     pub(super) fn add(&mut self, aborted: &[AbortedTxn]) {
         for txn in aborted {
@@ -47,7 +53,9 @@ impl TxnTrack {
         if !batch.attributes.is_transactional() {
             return false;
         }
-        match self.aborted.get_mut(&batch.producer_id) {
+        let aborted = self.aborted.get_mut(&batch.producer_id);
+        self.outcomes.assume(batch, aborted.as_ref().map(|(txn, _)| txn.last.0));
+        match aborted {
             Some((_, seen)) => {
                 *seen = true;
                 true
@@ -62,6 +70,7 @@ impl TxnTrack {
     /// Decides whether a control batch is still needed.
     pub(super) fn judge(&mut self, batch: &BatchView<'_>) -> Marker {
         self.advance(batch.last_offset().0);
+        self.outcomes.end(batch);
         if batch.records_count == 0 {
             return Marker::Outlived;
         }

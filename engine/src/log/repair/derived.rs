@@ -1,12 +1,13 @@
 //! Checks the files that are derived from a segment's records against those records. They have no checksums.
 
-use lean::SortedMap;
+use lean::{SortedMap, SortedSet};
 
 use super::super::scan::Found;
 use crate::batch::control::EndTxnMarker;
 use crate::batch::header::BatchView;
 use crate::formats::index::Indexes;
 use crate::ids::ProducerId;
+use crate::producer::ProducerStates;
 use crate::producer::txn_index::AbortedTxn;
 
 /// Verifies a segment's offset index and time index against its batches.
@@ -60,13 +61,24 @@ pub(super) struct TxnCheck {
     log_start: i64,
     /// The first offset that was seen of each open transaction.
     open: SortedMap<ProducerId, i64>,
+    /// The producers whose transactions have records in earlier segments, as far as that is known.
+    begun: SortedSet<ProducerId>,
     is_right: bool,
 }
 
 impl TxnCheck {
     pub(super) fn new(stored: Vec<AbortedTxn>, complete_from: i64, log_start: i64) -> Self {
         let (stored, open) = (stored.into_iter(), SortedMap::new());
-        Self { stored, complete_from, log_start, open, is_right: true }
+        Self { stored, complete_from, log_start, open, begun: SortedSet::new(), is_right: true }
+    }
+
+    /// Expects an entry for each abort of a transaction that is open in `producers`, the state at the segment's start.
+    pub(super) fn continue_from(&mut self, producers: &ProducerStates) {
+        let log_start = self.log_start;
+        let open = producers
+            .active()
+            .filter(|it| it.current_txn_first.is_some_and(|at| at.0 >= log_start));
+        self.begun.extend(open.map(|it| it.producer_id));
     }
 
     pub(super) fn see(&mut self, found: &Found) {
@@ -79,12 +91,12 @@ impl TxnCheck {
         }
         let view = found.control.as_ref().and_then(|bytes| BatchView::decode(bytes).ok());
         let Some(Ok(Some(marker))) = view.map(|view| EndTxnMarker::of_batch(&view)) else { return };
-        let first_seen = self.open.remove(&producer);
+        let (first_seen, has_begun) = (self.open.remove(&producer), self.begun.remove(&producer));
         if marker.commit {
             return;
         }
         let Some(&entry) = self.stored.as_slice().first().filter(|it| it.last.0 == offset) else {
-            self.is_right &= first_seen.is_none();
+            self.is_right &= first_seen.is_none() && !has_begun;
             return;
         };
         self.stored.next();

@@ -208,6 +208,12 @@ impl Repairer<'_> {
         let complete_from = if self.log.may_lack(base) { end } else { base };
         let mut txns =
             txns.map(|stored| TxnCheck::new(stored, complete_from, self.log.local_start()));
+        // Without checksums, nothing else shows that the entry of a marker without records in this segment is missing.
+        if let Some(check) = txns.as_mut().filter(|_| covered == 0 && complete_from == base)
+            && let Ok(Some(producers)) = self.log.snapshot_at(base).await
+        {
+            check.continue_from(&producers);
+        }
         let (rebuilt, mut holes) = (self.log.site.segment(base, 0), Vec::new());
         let interval = self.log.config().index_interval_bytes;
         loop {

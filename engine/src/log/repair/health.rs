@@ -58,6 +58,8 @@ pub(crate) struct Verified {
     confirmed_ms: Cell<i64>,
     /// Whether the transaction index is a copy of one that nothing had confirmed.
     copies_unconfirmed_txns: Cell<bool>,
+    /// Whether compaction has had the transaction index rebuilt.
+    had_txns_rejected: Cell<bool>,
 }
 
 /// Whether this process has read the whole segment, and whether the repair task should.
@@ -116,6 +118,7 @@ impl Default for Verified {
             resumed: Cell::new(None),
             confirmed_ms: Cell::new(-1),
             copies_unconfirmed_txns: Cell::new(false),
+            had_txns_rejected: Cell::new(false),
         }
     }
 }
@@ -172,6 +175,11 @@ impl Health {
     /// Keeps the transaction index from being used until a replay. The segment must be marked for one.
     pub(crate) fn withhold_txns(&self) {
         self.withholds_txns.set(true);
+    }
+
+    /// Returns whether this is the first time.
+    pub(in crate::log) fn note_txns_rejected(&self) -> bool {
+        !self.verified.had_txns_rejected.replace(true)
     }
 
     pub(super) fn note_replayed(&self) {

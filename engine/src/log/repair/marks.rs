@@ -9,15 +9,15 @@
 //! ```
 
 use std::cell::{Cell, RefCell};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::rc::Rc;
 
 use lean::SortedSet;
 
-use super::super::Log;
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
+use super::super::{FileKind, Log};
 use super::{Repair, Repairer};
 use crate::error::LogError;
 use crate::producer::ProducerStates;
@@ -196,6 +196,23 @@ impl Log {
             position: 0,
             reason: "the outcome of transactions is unknown until the repair ends".into(),
         })
+    }
+
+    /// Withholds the transaction indexes of the segments at `offsets` until a replay, because the markers contradict
+    /// them. If a replay has not helped, only the returned error remains, and compaction stops.
+    pub(in crate::log) fn reject_txns(&self, offsets: RangeInclusive<i64>) -> LogError {
+        let mut segments = self.segments.starting_at(*offsets.start());
+        segments.retain(|it| it.base <= *offsets.end() && it.size() > 0);
+        let Some(last) = segments.last() else { return LogError::Retry };
+        if last.health.note_txns_rejected() {
+            for segment in &segments {
+                segment.health.withhold_txns();
+                self.repair.marks.insert(segment.base);
+            }
+            self.repair.report_file(&self.site, &last.path(FileKind::TxnIndex));
+            self.site.cx.alarm.raise();
+        }
+        last.corrupt(0, "its .txnindex file contradicts the transaction markers")
     }
 
     /// Saves the marks if the producer state lacks a hole. A start that trusts that state must know it. The caller

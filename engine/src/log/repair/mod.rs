@@ -211,8 +211,17 @@ impl Log {
 impl Repairer<'_> {
     /// Examines every segment, newest first, because a crash most likely damaged those.
     pub(crate) async fn scrub(&self) -> Result<(), LogError> {
+        self.scrub_only(&|_| true).await
+    }
+
+    /// Like [`Self::scrub`], for the segments that are `wanted`.
+    pub(super) async fn scrub_only(
+        &self,
+        wanted: &dyn Fn(&Segment) -> bool,
+    ) -> Result<(), LogError> {
         let mut result = Ok(());
-        for segment in self.log.segments.starting_at(self.log.log_start()).iter().rev() {
+        let segments = self.log.segments.starting_at(self.log.log_start());
+        for segment in segments.iter().rev().filter(|it| wanted(it)) {
             match self.examine_unchanged(segment).await {
                 Ok(true) | Err(LogError::Retry) => {}
                 Ok(false) => segment.health.suspect(),

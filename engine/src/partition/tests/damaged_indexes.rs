@@ -323,7 +323,7 @@ fn a_move_copies_a_transaction_index_again_that_was_rebuilt_meanwhile() {
 fn compaction_swaps_nothing_in_after_a_scrub_has_found_a_transaction_index_wrong() {
     let (world, node, log) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {
-        lose_index_unnoticed(&rt).await;
+        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
         let (kit, mut config, now_ms) = (Kit::start(&rt).await, config(), rt.wall_ms());
         config.cleanup_policy.compact = true;
         let partition = kit.lead(config, 1).await;
@@ -334,9 +334,64 @@ fn compaction_swaps_nothing_in_after_a_scrub_has_found_a_transaction_index_wrong
             assert!(poll_immediate(&mut pass).await.is_none());
             rt.sleep(Duration::from_millis(1)).await;
         }
+        // The pass would notice an earlier loss itself.
+        Damage::Missing.apply(&rt).await;
         partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
         assert_eq!(pass.await.err(), Some(LogError::Retry));
         repair(&rt, &partition, &Copies::of(&log, &[])).await;
         assert_eq!(committed(&partition).await, [2]);
+    });
+}
+
+#[test]
+fn compaction_does_not_act_on_a_transaction_index_that_the_markers_contradict() {
+    // All records have one key. In the second case, an open transaction keeps the pass away from the marker.
+    let cases = [
+        (0, &[Data(1), Abort(1), Roll][..]),
+        (3, &[Data(1), Roll, Data(0), Abort(1), Roll]),
+        (0, &[Data(2), Abort(2), Roll]),
+    ];
+    for (nth, (base, rest)) in cases.into_iter().enumerate() {
+        let (world, node, log) = written(&[&[Data(1), Commit(1)], rest].concat(), true);
+        on(&world, node, async move |rt| {
+            rt.remove_file(&file(base, "blocks.odradek")).await.expect("there");
+            match nth {
+                // The entry now aborts the first producer's committed record.
+                2 => change(&rt, "txnindex", |entry| (entry[9], entry[17]) = (1, 0)).await,
+                _ => rt.remove_file(&file(base, "txnindex")).await.expect("there"),
+            }
+            let (mut config, now_ms) = (config(), rt.wall_ms());
+            config.cleanup_policy.compact = true;
+            let partition = Kit::start(&rt).await.lead(config, 1).await;
+            let cleaner =
+                Cleaner::new(&rt, CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 });
+            for expected in [Some(LogError::Retry), None] {
+                let due = partition.dirty_log(now_ms).await.expect("readable").expect("due");
+                assert_eq!(partition.clean(&cleaner, due, now_ms).await.err(), expected, "{nth}");
+                partition.repair(&Copies::of(&log, &[]), &unthrottled(&rt)).await.expect("rebuilt");
+                assert_eq!(committed(&partition).await, [0], "{nth}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_scrub_begins_with_segments_without_checksums_and_misses_no_abort_of_earlier_records() {
+    let (world, node, log) = written(&[Data(1), Roll, Abort(1), Roll], true);
+    on(&world, node, async move |rt| {
+        for suffix in ["blocks.odradek", "txnindex"] {
+            rt.remove_file(&file(1, suffix)).await.expect("there");
+        }
+        let (kit, throttle) = (Kit::start(&rt).await, unthrottled(&rt));
+        let (partition, read) = (kit.lead(config(), 1).await, &kit.cx.metrics.scrubbed_bytes);
+        let mut scrub = kit.dir.scrub(&throttle);
+        while read.get() == 0 {
+            assert!(poll_immediate(&mut scrub).await.is_none());
+            rt.sleep(Duration::from_micros(10)).await;
+        }
+        assert_eq!(read.get(), 78, "the marker's segment");
+        assert_eq!((scrub.await, read.get()), (1, log.len() as u64));
+        partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("rebuilt");
+        assert_eq!(committed(&partition).await, [0_i64; 0]);
     });
 }
