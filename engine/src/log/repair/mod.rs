@@ -297,6 +297,10 @@ impl Repairer<'_> {
         let mut may_refetch = replicas.count() > 0 && !self.log.is_tiered();
         if may_refetch && marks.must_refetch() && log_start < self.removed_below(replicas) {
             may_refetch = self.refetch_compacted_part(replicas).await?;
+            if !self.segments_with_holes().is_empty() {
+                // The holes are now filled one by one, and the mark would keep their replay from running.
+                marks.set_must_refetch(false);
+            }
         } else {
             marks.set_must_refetch(false);
         }

@@ -126,13 +126,21 @@ fn no_deleted_key_returns_to_a_topic_that_was_compacted_earlier() {
 
 #[test]
 fn such_a_topic_is_repaired_by_ranges_if_no_replica_has_all_of_the_compacted_part() {
-    let (world, node, whole, _) = with_deleted_key(true);
-    world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
-    on(&world, node, async move |rt| {
-        let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
-        repair(&rt, &partition, &Copies::of(&whole, &[5..6, 5..6])).await;
-        assert!(!partition.needs_repair());
-    });
+    for changes_during_repair in [false, true] {
+        let (world, node, whole, _) = with_deleted_key(true);
+        world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            let copies = Copies::of(&whole, &[5..6, 5..6]);
+            if changes_during_repair {
+                repair(&rt, &partition, &copies).await;
+                assert!(partition.needs_repair());
+            }
+            partition.set_config(&Rc::new(with_policy(false, true)));
+            repair(&rt, &partition, &copies).await;
+            assert!(!partition.needs_repair());
+        });
+    }
 }
 
 #[test]
