@@ -342,10 +342,13 @@ impl Repairer<'_> {
         others.fold(own, |bounds, other| bounds.max(other.bounds)).removed_below.0
     }
 
-    /// Returns false if no replica can supply that part, or the disk has no room for a second copy.
+    /// Returns false if no replica can supply that part, the disk has no room for a second copy, or retention is
+    /// deleting that part. Retention would probably interrupt the next attempt too.
     async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
+        let first = self.log.segments.first_base();
         match self.refetch_whole(replicas, self.removed_below(replicas)).await {
             Err(error) if error.lacks_room() => Ok(false),
+            Err(LogError::Retry) if self.log.segments.first_base() != first => Ok(false),
             refetched => refetched,
         }
     }

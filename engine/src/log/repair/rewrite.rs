@@ -309,6 +309,10 @@ impl Repairer<'_> {
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
         let (mut staged, mut first_removal) = (Vec::new(), None);
         for segment in old {
+            if !self.log.segments.contains(first) {
+                // Retention has deleted it, so the swap would fail.
+                return Err(LogError::Retry);
+            }
             let offsets =
                 segment.base..self.log.segments.next_base(segment).ok_or(LogError::Retry)?;
             let mut rewrite = self.begin_rewrite(segment).await?;

@@ -143,6 +143,40 @@ fn such_a_topic_is_repaired_by_ranges_if_no_replica_has_all_of_the_compacted_par
     }
 }
 
+/// A replica during whose fetch of offset 0 retention deletes the first segment of the repaired log.
+struct Slow(Copies, Rc<Partition>);
+
+impl OtherReplicas for Slow {
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn fetch(&self, _: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, RepairResponse> {
+        Box::pin(async move {
+            if from == Offset::ZERO {
+                self.1.delete_records(Offset(3)).await.expect("deleted");
+                self.1.housekeep(2_000).await.expect("done");
+            }
+            self.0.fetch(0, from, false).await
+        })
+    }
+}
+
+#[test]
+fn such_a_topic_is_repaired_by_ranges_if_retention_interrupts_the_fetch() {
+    let (world, node, whole, _) = with_deleted_key(true);
+    world.flip_bit(node, &file(3, "log"), 900, 1).expect("there");
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
+        let throttle = unthrottled(&rt);
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.examine(&throttle).await.expect("examined");
+        let source = Slow(Copies::intact(&whole), Rc::clone(&partition));
+        partition.repair(&source, &throttle).await.expect("repaired");
+        assert_eq!((partition.offsets().log_start.0, partition.needs_repair()), (3, false));
+    });
+}
+
 #[test]
 fn a_repair_begins_again_if_its_source_removes_a_tombstone_meanwhile() {
     let (world, node, whole, cleaned) = with_deleted_key(false);
