@@ -215,7 +215,15 @@ impl Fetcher {
     /// Refreshes the leaders. A deleted topic is an error, unless `waits_for_topics` is set.
     fn refresh(&mut self) -> Result<()> {
         let names: SortedSet<&str> = self.positions.keys().map(|at| &*at.topic).collect();
-        self.topics = self.cluster.topics_of(names.iter().copied())?;
+        let topics = self.cluster.topics_of(names.iter().copied())?;
+        for at in self.positions.keys() {
+            // The epochs of a deleted topic say nothing about a new one of the same name.
+            let old = self.topics.get(&at.topic).map(|it| it.id);
+            if old.is_some() && old != topics.get(&at.topic).map(|it| it.id) {
+                self.trails.insert(at.clone(), Trail::default());
+            }
+        }
+        self.topics = topics;
         let gone = names.into_iter().find(|name| !self.topics.contains_key(*name));
         if let Some(gone) = gone.filter(|_| !self.waits_for_topics) {
             return Err(missing::topic(&mut self.cluster, gone));

@@ -128,7 +128,7 @@ mod tests {
     use wire::msg::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
     use wire::msg::metadata::*;
     use wire::msg::offset_for_leader_epoch::{EpochEndOffset, OffsetForLeaderTopicResult};
-    use wire::primitives::Records;
+    use wire::primitives::{Records, Uuid};
     use wire::writer::Writer;
 
     use super::*;
@@ -136,7 +136,8 @@ mod tests {
     use crate::conn::Access;
     use crate::fetcher::{Fetcher, Reset};
 
-    /// Serves one partition, with a record for each epoch in `log`. The last one is the leader's.
+    /// Serves one partition, with a record for each epoch in `log`. The last one is the leader's, and the first one
+    /// gives the topic id.
     fn respond(frame: &[u8], port: u16, log: &[i32]) -> Vec<u8> {
         let (mut cur, mut w, current) = (Cursor::new(frame), Writer::new(), log[log.len() - 1]);
         let header = RequestHeader::decode(&mut cur).expect("a header");
@@ -152,6 +153,7 @@ mod tests {
                         .into();
                 let topics = vec![MetadataResponseTopic {
                     name: Some("t"),
+                    topic_id: Uuid([log[0].to_le_bytes()[0]; 16]),
                     partitions,
                     ..Default::default()
                 }]
@@ -189,8 +191,11 @@ mod tests {
                 FetchResponse { responses, ..Default::default() }.encode(&mut w, version)
             }
             _ => {
-                let keys =
-                    [(ApiKey::Metadata, 9), (ApiKey::Fetch, 12), (ApiKey::OffsetForLeaderEpoch, 4)];
+                let keys = [
+                    (ApiKey::Metadata, 12),
+                    (ApiKey::Fetch, 12),
+                    (ApiKey::OffsetForLeaderEpoch, 4),
+                ];
                 let keys = keys.map(|(api, max_version)| ApiVersion {
                     api_key: api.key(),
                     min_version: 0,
@@ -256,5 +261,10 @@ mod tests {
         assert_eq!(resumed(&[0, 0, 0], &[0, 9, 9, 9, 9]), 1);
         // The leader has neither of the last two epochs.
         assert_eq!(resumed(&[0, 0, 2, 4], &[0, 1, 3, 3, 9]), 1);
+    }
+
+    #[test]
+    fn a_topic_that_was_created_again_does_not_count_as_truncated() {
+        assert_eq!(resumed(&[1, 1, 1], &[0, 9, 9, 9, 9]), 3);
     }
 }
