@@ -297,6 +297,10 @@ impl Repairer<'_> {
         let mut may_refetch = replicas.count() > 0 && !self.log.is_tiered();
         if may_refetch && marks.must_refetch() && log_start < self.removed_below(replicas) {
             may_refetch = self.refetch_compacted_part(replicas).await?;
+            if !self.segments_with_holes().is_empty() {
+                // The holes are now filled one by one, and the mark would keep their replay from running.
+                marks.set_must_refetch(false);
+            }
         } else {
             marks.set_must_refetch(false);
         }
@@ -338,10 +342,13 @@ impl Repairer<'_> {
         others.fold(own, |bounds, other| bounds.max(other.bounds)).removed_below.0
     }
 
-    /// Returns false if no replica can supply that part, or the disk has no room for a second copy.
+    /// Returns false if no replica can supply that part, the disk has no room for a second copy, or retention is
+    /// deleting that part. Retention would probably interrupt the next attempt too.
     async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
+        let first = self.log.segments.first_base();
         match self.refetch_whole(replicas, self.removed_below(replicas)).await {
             Err(error) if error.lacks_room() => Ok(false),
+            Err(LogError::Retry) if self.log.segments.first_base() != first => Ok(false),
             refetched => refetched,
         }
     }

@@ -126,12 +126,54 @@ fn no_deleted_key_returns_to_a_topic_that_was_compacted_earlier() {
 
 #[test]
 fn such_a_topic_is_repaired_by_ranges_if_no_replica_has_all_of_the_compacted_part() {
+    for changes_during_repair in [false, true] {
+        let (world, node, whole, _) = with_deleted_key(true);
+        world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            let copies = Copies::of(&whole, &[5..6, 5..6]);
+            if changes_during_repair {
+                repair(&rt, &partition, &copies).await;
+                assert!(partition.needs_repair());
+            }
+            partition.set_config(&Rc::new(with_policy(false, true)));
+            repair(&rt, &partition, &copies).await;
+            assert!(!partition.needs_repair());
+        });
+    }
+}
+
+/// A replica during whose fetch of offset 0 retention deletes the first segment of the repaired log.
+struct Slow(Copies, Rc<Partition>);
+
+impl OtherReplicas for Slow {
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn fetch(&self, _: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, RepairResponse> {
+        Box::pin(async move {
+            if from == Offset::ZERO {
+                self.1.delete_records(Offset(3)).await.expect("deleted");
+                self.1.housekeep(2_000).await.expect("done");
+            }
+            self.0.fetch(0, from, false).await
+        })
+    }
+}
+
+#[test]
+fn such_a_topic_is_repaired_by_ranges_if_retention_interrupts_the_fetch() {
     let (world, node, whole, _) = with_deleted_key(true);
-    world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+    world.flip_bit(node, &file(3, "log"), 900, 1).expect("there");
     on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
-        repair(&rt, &partition, &Copies::of(&whole, &[5..6, 5..6])).await;
-        assert!(!partition.needs_repair());
+        let throttle = unthrottled(&rt);
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.examine(&throttle).await.expect("examined");
+        let source = Slow(Copies::intact(&whole), Rc::clone(&partition));
+        partition.repair(&source, &throttle).await.expect("repaired");
+        assert_eq!((partition.offsets().log_start.0, partition.needs_repair()), (3, false));
     });
 }
 
