@@ -70,6 +70,11 @@ impl Memory {
         self.grant(purpose, bytes.min(self.purpose_max()), u64::MAX)
     }
 
+    /// A reservation of no bytes, for memory that has a limit of its own.
+    pub(super) fn nothing(&self, purpose: Purpose) -> Reservation {
+        Reservation { budget: Rc::clone(&self.0), purpose, bytes: 0 }
+    }
+
     /// The most that one purpose can hold.
     #[must_use]
     pub fn purpose_max(&self) -> usize {

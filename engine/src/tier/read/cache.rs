@@ -34,6 +34,8 @@ pub(super) struct Cache {
     pub(super) range_bytes: u64,
     /// The ranges that a reader has passed, oldest first. Some may be needed again, or gone.
     passed: VecDeque<RangeKey>,
+    /// The pages of aborted transactions that got no memory from the budget. Some may be gone.
+    spare_pages: Vec<RangeKey>,
     pub(super) cursors: Cursors,
     /// By partition, first offset and end offset of the batches.
     pub(super) txn_searches: SortedMap<(LogKey, i64, i64), TxnSearch>,
@@ -90,7 +92,7 @@ pub(super) struct CachedRange {
     /// When a reader last showed that it needs this range, or when its state last changed.
     pub(super) used: Instant,
     pub(super) is_passed: bool,
-    /// A search by time has downloaded the range, and no reader has used it since.
+    /// A search by time or for aborted transactions has downloaded the range, and no reader has used it since.
     pub(super) is_of_search: bool,
 }
 
@@ -211,6 +213,20 @@ impl Cache {
         }
     }
 
+    /// Lets a page of aborted transactions be cached beside the budget, if necessary in the place of one that a
+    /// reader has used. Returns false if there is no such page.
+    pub(super) fn admit_spare_page(&mut self, page: RangeKey) -> bool {
+        self.spare_pages.retain(|key| self.ranges.contains_key(key));
+        if self.spare_pages.len() >= SPARE_PAGES {
+            let used = self.spare_pages.iter().position(|key| !self.ranges[key].is_of_search);
+            let Some(at) = used else { return false };
+            let key = self.spare_pages.remove(at);
+            self.remove_range(key);
+        }
+        self.spare_pages.push(page);
+        true
+    }
+
     /// Releases the ranges that hold `rest`, the beginning of a batch, because its reader has to
     /// wait for memory: readers that held their ranges meanwhile could wait for each other for
     /// ever. Up to `kept_max` bytes are copied out instead. Returns the first missing position.
@@ -285,4 +301,6 @@ pub(super) const IDLE: Duration = Duration::from_secs(5);
 /// After this time a reader loses its ranges in any case. Longer than the usual interval of a metrics scrape,
 /// which reads one batch header for each lagging group.
 const UNUSED_MAX: Duration = Duration::from_secs(90);
+/// With the default memory, these pages take up to 4 MiB.
+const SPARE_PAGES: usize = 16;
 const FAILURE_KEPT: Duration = Duration::from_millis(500);

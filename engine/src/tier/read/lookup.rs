@@ -390,7 +390,7 @@ fn take(
 }
 
 /// The downloads that wait for memory on one core. Further readers repeat their lookups later.
-pub(super) const WAITING_MAX: usize = 4096;
+const WAITING_MAX: usize = 4096;
 /// After so many segments without aborted transactions, one's indexes are downloaded anyway, because
 /// its producer snapshot can end a search that would otherwise visit the whole catalog.
 const SKIPPED_MAX: usize = 16;

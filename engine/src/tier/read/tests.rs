@@ -140,6 +140,24 @@ fn a_reader_gets_on_although_one_index_takes_the_memory_of_all_layouts() {
 }
 
 #[test]
+fn a_page_that_gets_no_memory_evicts_nothing_that_a_reader_still_needs() {
+    // The indexes have four pages each. Only sixteen of the twenty have room beside the budget.
+    for (segments, kept) in [(1, 34_000), (5, 4 * 34_000)] {
+        let searched = outcome(Segments(segments), 1_000, move |lookup| {
+            for nth in 0..segments {
+                lookup.layout(&Segments(segments).segment_at(nth * 1_000).expect("there"))?;
+            }
+            // No memory is granted while another download waits.
+            lookup.cache.waiting = 1;
+            let mut found = Vec::new();
+            lookup.aborted(0, segments * 1_000, &mut found)?;
+            Ok((i64::try_from(found.len()).expect("few"), lookup.cache.range_bytes))
+        });
+        assert_eq!(searched.expect("searched"), (segments * 1_000, kept));
+    }
+}
+
+#[test]
 fn an_upload_gets_the_memory_of_ranges_whose_reader_has_left() {
     let world = World::new(1, SimOptions::default());
     let tier = small_tier(&world);

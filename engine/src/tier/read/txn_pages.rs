@@ -6,16 +6,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::cache::{SegmentKey, TxnSearch};
+use super::cache::{Load, SegmentKey, TxnSearch};
 use super::download::{Granted, RangeJob};
 use super::indexes::{SegmentIndexes, damaged};
 use super::layout::Layout;
-use super::lookup::WAITING_MAX;
 use super::{Lookup, Miss};
 use crate::buf::Slice;
 use crate::checksum::crc32c;
 use crate::ids::Offset;
 use crate::producer::txn_index::{ENTRY_BYTES, TxnIndex};
+use crate::tier::Purpose;
 
 /// The summary of consecutive entries.
 pub(super) struct TxnPage {
@@ -100,21 +100,27 @@ impl Lookup<'_> {
     ) -> Result<Slice, Miss> {
         let range = page.cached();
         if let Some((_, cached)) = self.cache.range_at(key, range.start) {
-            cached.renew(self.now);
+            // A page that is still on its way must not count as used, or it could lose its place.
+            if matches!(cached.load, Load::Running(_)) {
+                cached.used = self.now;
+            } else {
+                cached.renew(self.now);
+            }
             return cached.load.get().map(|part| part.bytes.clone());
-        }
-        if self.cache.waiting >= WAITING_MAX {
-            return Err(Miss::Download(self.tier.keep_swept(&mut self.cache)));
         }
         let (layout, stored) = (Arc::clone(layout), page.stored.clone());
         let job = RangeJob { segment: key, layout, kept: range.clone(), range, stored };
-        let memory = self.tier.try_reserve(&mut self.cache, job.memory_bytes());
+        let mut memory = self.tier.try_reserve(&mut self.cache, job.memory_bytes());
         if memory.is_none() {
-            // The reader cannot pass its ranges without this page, so it would hold their memory for ever.
-            self.cache.evict_ranges_of(key.0);
+            // Readers cannot pass their ranges without pages, so a page must not wait for the memory of those. If it
+            // evicted them instead, the readers of one partition would do that to each other for ever.
+            if !self.cache.admit_spare_page((key, job.kept.start)) {
+                return Err(Miss::Download(self.tier.keep_swept(&mut self.cache)));
+            }
+            memory = Some(self.tier.memory.nothing(Purpose::Read));
         }
         let granted = Granted { memory, is_charged: false };
-        Err(Miss::Download(self.tier.start_range(&mut self.cache, job, granted, false)))
+        Err(Miss::Download(self.tier.start_range(&mut self.cache, job, granted, true)))
     }
 }
 
