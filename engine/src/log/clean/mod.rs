@@ -196,9 +196,16 @@ impl Log {
         if is_outdated || self.needs_repair() {
             return Err(LogError::Retry);
         }
-        match Pass::run(self, cleaner, map_memory, dirty_log, now_ms).await {
-            // The log was truncated during the read, and new records were written there.
-            Err(LogError::Corrupt { .. }) if truncations != self.truncations.get() => {
+        let cleaned = Pass::run(self, cleaner, map_memory, dirty_log, now_ms).await;
+        if matches!(cleaned, Err(LogError::Corrupt { .. } | LogError::Io { .. })) {
+            // A truncation that is under way changes the files before it is counted.
+            drop(self.segments.lock.lock().await);
+        }
+        match cleaned {
+            // The log was truncated during the read, so the files were gone or had other records.
+            Err(LogError::Corrupt { .. } | LogError::Io { .. })
+                if truncations != self.truncations.get() =>
+            {
                 Err(LogError::Retry)
             }
             // A replay rebuilds that index without the rewrite that would let compaction resume.

@@ -6,15 +6,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::{CleanupPolicy, TopicConfig};
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join};
 
 use super::compaction_bounds::{compact_after, config, put};
 use super::kit::*;
 use super::repair::{Copies, file, ranges, remove_segment, repair, unthrottled, whole_log};
 use super::restart::{on, world};
 use crate::batch::Batches;
+use crate::error::LogError;
 use crate::ids::Offset;
-use crate::log::{OtherReplicas, RepairResponse};
+use crate::log::{Cleaner, CleanerLimits, OtherReplicas, RepairResponse};
 use crate::partition::*;
 use crate::rt::sim::{Crash, NodeId, World};
 use crate::rt::{Instant, Rt, sim};
@@ -190,6 +191,29 @@ fn a_repair_begins_again_if_its_source_removes_a_tombstone_meanwhile() {
         source.repair(&rt, &partition).await;
         assert!(whole_log(&partition).await == cleaned && !partition.needs_repair());
     });
+}
+
+#[test]
+fn a_truncation_during_a_pass_is_no_damage() {
+    for step in 0..12 {
+        let (world, node, ..) = with_deleted_key(false);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            let epoch = crate::ids::LeaderEpoch(2);
+            partition.become_follower(FollowerSpec { epoch });
+            let limits = CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 };
+            let cleaning = async {
+                rt.sleep(Duration::from_micros(500 * step)).await;
+                let due = partition.dirty_log(2_000).await.ok()??;
+                let cleaner = Cleaner::new(&rt, limits);
+                partition.clean(&cleaner, due, 2_000).await.err()
+            };
+            let (truncated, error) = join(partition.truncate_to(epoch, Offset(1)), cleaning).await;
+            truncated.expect("truncated");
+            assert!(error.as_ref().is_none_or(LogError::is_interruption), "{step}: {error:?}");
+            assert!(!partition.is_uncleanable(), "{step}");
+        });
+    }
 }
 
 #[test]
