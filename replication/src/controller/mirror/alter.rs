@@ -314,10 +314,9 @@ fn next_state(action: i8, state: TopicState) -> Option<TopicState> {
 
 /// The time of a topic's drill when it enters the state `next`.
 fn drill_after(entry: &MirroredTopic, next: Option<TopicState>, now_ms: i64) -> Range<i64> {
-    use TopicState::{Failed, LogAlignment, Stopped, Stopping};
+    use TopicState::{LogAlignment, Stopped, Stopping};
     match (entry.state, next, entry.drill_ms.start) {
-        // The last drill is not undone yet, so this one continues it.
-        (LogAlignment | Failed(_), Some(Stopping), began_ms @ 1..) => began_ms..0,
+        // A stop never continues the last drill, because groups may have committed here since that ended.
         (_, Some(Stopping), _) => now_ms..0,
         (Stopped, Some(LogAlignment), began_ms @ 1..) => began_ms..now_ms,
         _ => entry.drill_ms.clone(),
