@@ -95,13 +95,8 @@ impl Repairer<'_> {
                 // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
                 self.log.remove_snapshots(&[end]).await?;
             }
-            // Also replay a small active segment: a snapshot has only each producer's last batch,
-            // and the hole may have hidden one that is retried.
-            let active = self.log.active();
-            let is_recent = active.base == end && active.size() <= RECENT_BYTES;
             let marks = &self.log.repair.marks;
-            let is_next_due = is_recent || marks.contains(end) || marks.lacks_batches_below(end);
-            if agrees && segment.base >= base && !is_next_due {
+            if agrees && segment.base >= base && !self.is_next_due(&producers, end) {
                 self.log.unmark(marked);
                 return Ok(());
             }
@@ -118,6 +113,23 @@ impl Repairer<'_> {
             }
             segment = self.log.segments.at(end).expect("a log has a segment");
         }
+    }
+
+    /// Whether the segment at `base` must be replayed although its snapshot agrees with `producers`.
+    fn is_next_due(&self, producers: &ProducerStates, base: i64) -> bool {
+        let (active, marks) = (self.log.active(), &self.log.repair.marks);
+        if marks.contains(base) || marks.lacks_batches_below(base) {
+            return true;
+        }
+        if active.base == base {
+            // A snapshot has only each producer's last batch, and the hole may have hidden one that is retried.
+            return active.size() <= RECENT_BYTES;
+        }
+        // Compaction drops the index entry of an aborted transaction that has no records left, and the repair may have
+        // brought those back. Where markers were removed too, the replay would leave the transaction open for ever.
+        let bounds = self.log.compaction.bounds();
+        producers.has_open_transactions()
+            && (bounds.removed_below.0..bounds.compacted_below.0).contains(&base)
     }
 
     /// Corrects the snapshot at the start of `segment`, if a hole before it was deleted unrepaired. A transaction whose

@@ -376,6 +376,41 @@ fn compaction_does_not_act_on_a_transaction_index_that_the_markers_contradict() 
 }
 
 #[test]
+fn aborted_records_that_a_repair_brings_back_after_compaction_stay_aborted() {
+    let steps = [Data(1), Data(2), Commit(2), Roll, Abort(1), Data(1), Commit(1), Roll];
+    let (world, node, log) = written(&steps, true);
+    on(&world, node, async |rt| {
+        let (kit, now_ms) = (Kit::start(&rt).await, rt.wall_ms());
+        let mut config = config();
+        // No two segments fit into one.
+        (config.cleanup_policy.compact, config.segment_bytes) = (true, 100);
+        let partition = kit.lead(config, 1).await;
+        let cleaner =
+            Cleaner::new(&rt, CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 });
+        // The first pass removes the aborted record, and the second its entry in the next segment's index.
+        for is_second in [false, true] {
+            if is_second {
+                partition.log.roll().await.expect("rolls");
+            }
+            let due = partition.dirty_log(now_ms).await.expect("readable").expect("due");
+            partition.clean(&cleaner, due, now_ms).await.expect("cleaned");
+        }
+        assert!(partition.log.aborted(0, 6).await.expect("known").is_empty());
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        change(&rt, "log", |bytes| bytes[30] ^= 1).await;
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        repair(&rt, &partition, &Copies::intact(&log)).await;
+        assert_eq!(committed(&partition).await, [1, 4]);
+        assert!(!partition.needs_repair());
+    });
+}
+
+#[test]
 fn a_scrub_begins_with_segments_without_checksums_and_misses_no_abort_of_earlier_records() {
     let (world, node, log) = written(&[Data(1), Roll, Abort(1), Roll], true);
     on(&world, node, async move |rt| {
