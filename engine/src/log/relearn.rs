@@ -34,7 +34,7 @@ pub(super) fn replay(
     now_ms: i64,
 ) -> SmallVec<[AbortedTxn; 1]> {
     let header = &found.header;
-    // No repair brings back a marker below the log start offset, and leaves a gap or an empty batch instead. The
+    // A repair fetches nothing below the log start offset, so a gap or an empty batch there may hide a marker. The
     // transactions that are open here have only deleted records, and one that goes on is opened by its next batch.
     if producers.end().0 < log_start
         && (header.base_offset > producers.end()

@@ -198,7 +198,7 @@ impl Log {
         }
         let cleaned = Pass::run(self, cleaner, map_memory, dirty_log, now_ms).await;
         if matches!(cleaned, Err(LogError::Corrupt { .. } | LogError::Io { .. })) {
-            // A truncation that is under way changes the files before it is counted.
+            // Wait for a truncation that is under way, because it changes the files before it is counted.
             drop(self.segments.lock.lock().await);
         }
         match cleaned {

@@ -213,8 +213,8 @@ impl Cache {
         }
     }
 
-    /// Lets a page of aborted transactions be cached beside the budget, if necessary in the place of one that a
-    /// reader has used. Returns false if there is no such page.
+    /// Lets a page of aborted transactions be cached outside the budget. If all places are taken, it evicts a page that
+    /// a reader has used already. Returns false if every page is still waiting for its first use.
     pub(super) fn admit_spare_page(&mut self, page: RangeKey) -> bool {
         self.spare_pages.retain(|key| self.ranges.contains_key(key));
         if self.spare_pages.len() >= SPARE_PAGES {
