@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 
 use crate::access::Access;
@@ -86,7 +86,8 @@ impl Target {
         let until = Instant::now() + span;
         let one = || {
             let mut taken = histogram();
-            while Instant::now() < until {
+            // On a busy machine, a thread may begin after a short span has ended.
+            while taken.is_empty() || Instant::now() < until {
                 let began = Instant::now();
                 Control::open(&self.address, &self.access)?;
                 taken.saturating_record(u64::try_from(began.elapsed().as_nanos())?);
@@ -101,7 +102,6 @@ impl Target {
         for part in parts {
             add(&mut sum, &part?)?;
         }
-        ensure!(!sum.is_empty(), "{} accepted no connection", self.label);
         Ok(sum)
     }
 }
