@@ -163,9 +163,9 @@ mod tests {
             ApiKey::OffsetForLeaderEpoch => {
                 let request =
                     OffsetForLeaderEpochRequest::decode(&mut cur, version).expect("valid");
-                let asked = request.topics.to_vec()[0].partitions.to_vec()[0].leader_epoch;
-                let end = log.partition_point(|epoch| *epoch <= asked);
-                let leader_epoch = log[..end].last().map_or(asked, |epoch| *epoch);
+                let requested = request.topics.to_vec()[0].partitions.to_vec()[0].leader_epoch;
+                let end = log.partition_point(|epoch| *epoch <= requested);
+                let leader_epoch = log[..end].last().map_or(requested, |epoch| *epoch);
                 let partitions = vec![EpochEndOffset {
                     leader_epoch,
                     end_offset: end as i64,

@@ -111,7 +111,6 @@ pub(super) fn commit(
             committed_offset,
             committed_leader_epoch,
             committed_metadata: Some(""),
-            ..Default::default()
         }
     };
     let offsets =

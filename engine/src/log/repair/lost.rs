@@ -80,13 +80,23 @@ pub(in crate::log) async fn create_lost_segments(
         .empty_closed()
         .filter(|base| may_be_unsynced || is_ours && found.sidecars.contains(base));
     lost.iter().copied().chain(emptied).for_each(|base| repair.marks.insert(base));
+    create_empty(site, spec, files, repair, &lost).await
+}
+
+async fn create_empty(
+    site: &Site,
+    spec: &LogSpec,
+    files: &mut DirFiles,
+    repair: &Repair,
+    lost: &[i64],
+) -> Result<(), LogError> {
     // Save the marks first: without one, the next start would take an empty file for a segment that
     // Kafka's compaction has emptied.
     let saved = repair.marks.save(&site.cx.rt, &spec.path).await;
     if !lost.is_empty() {
         saved?;
     }
-    for &base in &lost {
+    for &base in lost {
         let path = FileKind::Log.path(&spec.path, base);
         let created = site.cx.rt.open(&path, OpenMode::Create).await;
         created.map_err(|error| LogError::io("create", &path, &error))?;

@@ -158,7 +158,7 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     let (mechanism, by_token) = (mechanism.kind, *by_token);
     login.session = Some(Session { mechanism, since: now, ends, by_token });
     login.is_bare = false;
-    login.shared_groups = shared;
+    login.shared_groups = shared.map(|it| it as _);
     identity.principal = principal;
     identity.groups = groups;
     cx.conn.last_grant.take();

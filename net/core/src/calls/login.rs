@@ -1,5 +1,6 @@
 //! The state of a client's SASL authentication. It moves between cores with the connection.
 
+use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,8 +9,6 @@ use engine::rt::Instant;
 use security::kerberos::AcceptedClient;
 use security::scram::Challenge;
 use wire::api_key::ApiKey;
-
-use crate::core::token_groups::SharedGroups;
 
 /// The login of one connection.
 #[derive(Clone, Debug, Default)]
@@ -20,8 +19,8 @@ pub struct Login {
     pub session: Option<Session>,
     /// The client sends raw SASL messages without a request header, as after SaslHandshake v0.
     pub is_bare: bool,
-    /// Keeps the session's groups in their budget, if they are many.
-    pub shared_groups: Option<Arc<SharedGroups>>,
+    /// Keeps the session's groups in their budget, if they are many. It is only held, and its type is of a higher layer.
+    pub shared_groups: Option<Arc<dyn Debug + Send + Sync>>,
 }
 
 /// The step that a SASL exchange has reached.

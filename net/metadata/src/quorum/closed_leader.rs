@@ -22,8 +22,8 @@ use crate::dirs::METADATA_TOPIC;
 /// A voter's checks of its leader.
 #[derive(Default)]
 pub(super) struct LeaderCheck {
-    /// When a node last asked this voter for the metadata. It is set while the checks run.
-    asked: Cell<Option<Instant>>,
+    /// When a node last requested the metadata from this voter. It is set while the checks run.
+    last_request: Cell<Option<Instant>>,
     /// The leader that has failed the last check, and when.
     pub(super) closed: Cell<Option<(BrokerId, Instant)>>,
 }
@@ -51,13 +51,13 @@ impl MetadataReplica {
         }
     }
 
-    /// Notes that a node has asked this one for the metadata, although another leads.
-    pub(super) fn note_asked(self: &Rc<Self>) {
+    /// Notes that a node has requested the metadata from this one, although another leads.
+    pub(super) fn note_request(self: &Rc<Self>) {
         let Some(leader) = self.leader().filter(|it| *it != self.core.node.id) else { return };
-        let asked = &self.follower_state.leader_check.asked;
+        let last_request = &self.follower_state.leader_check.last_request;
         if self.is_voter()
             && self.has_controller()
-            && asked.replace(Some(self.core.rt.now())).is_none()
+            && last_request.replace(Some(self.core.rt.now())).is_none()
         {
             self.core.rt.spawn("leader-check", Rc::clone(self).check_leader(leader)).detach();
         }
@@ -65,9 +65,9 @@ impl MetadataReplica {
 
     /// Checks the leader until it accepts a connection, another one is elected, or no node asks any more.
     async fn check_leader(self: Rc<Self>, leader: BrokerId) {
-        let (rt, LeaderCheck { asked, closed }) =
+        let (rt, LeaderCheck { last_request, closed }) =
             (&self.core.rt, &self.follower_state.leader_check);
-        while asked.get().is_some_and(|at| rt.now().since(at) < ASKED_KEPT)
+        while last_request.get().is_some_and(|at| rt.now().since(at) < REQUEST_KEPT)
             && self.leader().is_none_or(|it| it == leader)
             && !self.core.is_draining()
         {
@@ -85,7 +85,7 @@ impl MetadataReplica {
                 break;
             }
         }
-        asked.set(None);
+        last_request.set(None);
         closed.set(None);
     }
 
@@ -111,4 +111,4 @@ const PROMPT_AFTER: Duration = Duration::from_millis(500);
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than a starting broker takes to come back to the same voter.
-const ASKED_KEPT: Duration = Duration::from_secs(15);
+const REQUEST_KEPT: Duration = Duration::from_secs(15);

@@ -153,7 +153,7 @@ impl MetadataReplica {
     }
 
     async fn read_for(self: &Rc<Self>, request: &ReadMetadataLog) -> MetadataLogRead {
-        self.note_asked();
+        self.note_request();
         let turn = self.progress.turn();
         let found = self.find(request).await;
         // Check again, because leadership may have ended during the read. An Apache Kafka node shuts down on

@@ -326,16 +326,22 @@ fn only_a_repair_learns_what_a_compacted_log_has_removed() {
     node.run(move |rt, addr| async move {
         let mut replica = replica(&rt, addr, -1, topic).await;
         // A consumer cannot hold tombstones back.
-        for (id, is_repair, is_told) in [(-2, true, true), (-2, false, false), (-1, true, false)] {
+        for (id, is_repair, is_reported) in
+            [(-2, true, true), (-2, false, false), (-1, true, false)]
+        {
             replica.id = id;
             let request = FetchRequest { is_repair, ..replica.request(0, -1, 0) };
-            let told = replica.client.call(ApiKey::Fetch, 17, &request, |cur| {
+            let reported = replica.client.call(ApiKey::Fetch, 17, &request, |cur| {
                 let response = FetchResponse::decode(cur, 17).expect("a response");
                 let topic = response.responses.first().expect("one topic");
                 let data = topic.partitions.first().expect("one partition");
                 (data.error_code, data.removed_below == 0, data.last_removal != 0)
             });
-            assert_eq!(told.await.expect("a response"), (0, is_told, is_told), "{id} {is_repair}");
+            assert_eq!(
+                reported.await.expect("a response"),
+                (0, is_reported, is_reported),
+                "{id} {is_repair}"
+            );
         }
     });
 }

@@ -369,10 +369,8 @@ async fn apply_partition(
             // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }
-        if reported.compacted().is_some() {
-            let emptied = follower
-                .copy_again(&partition, leader, reported.compacted(), MISSED_REMOVALS)
-                .await;
+        if let compacted @ Some(_) = reported.compacted() {
+            let emptied = follower.copy_again(&partition, leader, compacted, MISSED_REMOVALS).await;
             return emptied.map_or_else(|error| failed(&error), |()| Ok(FetchOutcome::Done));
         }
         return truncate(&partition, sent.epoch, truncations, end).await;
