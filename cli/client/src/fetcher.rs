@@ -78,7 +78,7 @@ pub struct Fetcher {
     codecs: Codecs,
     /// Next offset to read, by partition.
     positions: SortedMap<TopicPartition, i64>,
-    /// What was read before each position. It outlasts the position, for the last commit.
+    /// The leader epochs of the records that were read. An entry outlasts its position, because the last commit needs it.
     trails: SortedMap<TopicPartition, Trail>,
     reset: Reset,
     /// Skip aborted transactions, and stop at the last stable offset.

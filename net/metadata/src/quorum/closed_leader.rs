@@ -1,8 +1,8 @@
 //! Replaces a leader that accepts no new connections.
 //!
 //! The voters' old connections would keep its majority, while it fences every broker that needs a new one. A voter
-//! has no other reason to connect, so it checks the leader only while some node asks it for the metadata, which
-//! shows that this node does not get on with the leader. That node's word alone changes nothing.
+//! has no other reason to connect, so it checks the leader only while some node requests the metadata from it.
+//! Such a request shows that the node gets no response from the leader. The request alone unseats nobody.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -122,7 +122,7 @@ pub(super) fn connect_source(
     })
 }
 
-/// Aborts those of these transactions that are not ending already. One that is denied keeps no other one open.
+/// Aborts each of these transactions, unless it is already ending. If one abort is denied, the others still happen.
 pub(super) fn abort_ongoing(cluster: &mut Cluster, open: &[(String, Transaction)]) -> Result<()> {
     let mut outcome = Ok(());
     for (id, _) in open.iter().filter(|(_, it)| it.state == "Ongoing") {
