@@ -192,7 +192,8 @@ impl DescribedConfig {
     }
 }
 
-/// The keys with URLs are read-only, so no tool can write a hidden login back.
+/// The value as DescribeConfigs returns it, with the credentials in a URL hidden. The keys with URLs are read-only, so
+/// a tool cannot overwrite the real credentials with the placeholder.
 fn shown(key: &Key, value: &Value) -> Option<String> {
     if key.sensitive() { None } else { value.text().map(|text| without_login(key.name, text)) }
 }

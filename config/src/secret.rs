@@ -106,8 +106,8 @@ pub fn redact_url(url: &str) -> String {
     }
 }
 
-/// The value of a key for a client, without the login if it is an HTTP URL. The query stays, because it is rarely
-/// secret, and tools compare the value with the one that they have configured.
+/// Hides the user and password if the value is an HTTP URL, so that it can be shown to a client. The URL's query stays,
+/// because it is rarely secret, and tools compare the value with the one that they have configured.
 pub(crate) fn without_login(key: &str, value: String) -> String {
     let is_url = URL_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
     let hidden = value.split_once("://").filter(|(scheme, _)| is_url && scheme.starts_with("http"));

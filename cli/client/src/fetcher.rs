@@ -78,7 +78,8 @@ pub struct Fetcher {
     codecs: Codecs,
     /// Next offset to read, by partition.
     positions: SortedMap<TopicPartition, i64>,
-    /// The leader epochs of the records that were read. An entry outlasts its position, because the last commit needs it.
+    /// The leader epochs of the records that were read. An entry stays after the partition's position is removed,
+    /// because the last offset commit still needs the epoch.
     trails: SortedMap<TopicPartition, Trail>,
     reset: Reset,
     /// Skip aborted transactions, and stop at the last stable offset.
@@ -136,7 +137,7 @@ impl Fetcher {
         self.resume(at, offset, -1);
     }
 
-    /// Like [`Fetcher::seek`], if the record before `offset` had this leader epoch when it was read.
+    /// Like [`Fetcher::seek`], but also takes the leader epoch of the record before `offset`, to detect a truncation.
     pub(crate) fn resume(&mut self, at: TopicPartition, offset: i64, epoch: i32) {
         self.stale |= !self.topics.contains_key(&at.topic);
         self.trails.insert(at.clone(), Trail::committed(offset, epoch));
@@ -250,7 +251,8 @@ impl Fetcher {
         Some((current, self.trails.get(at)?.doubted(current)?))
     }
 
-    /// After a change of the leader epoch, moves each position back to where the leader's log diverges from what was read.
+    /// Validates the positions after a change of the leader epoch. If the leader's log diverges from the records that
+    /// were read, the position moves back to the offset at which they diverge.
     fn validate(&mut self, leader: i32, partitions: &[TopicPartition]) -> Result<()> {
         let doubted = partitions.iter().filter_map(|at| Some((at.clone(), self.doubted(at)?)));
         let doubted: Vec<_> = doubted.collect();
@@ -262,7 +264,7 @@ impl Fetcher {
                 self.stale = true;
                 continue;
             }
-            // After another error the end is unknown, and the Fetch reports what is wrong.
+            // Any other error comes without an end offset, so the position stays, and the next Fetch reports the error.
             let current = self.epoch_of(&at);
             let Some((trail, position)) = self.trails.get_mut(&at).zip(self.positions.get_mut(&at))
             else {

@@ -247,7 +247,7 @@ impl GroupReader {
             }
         }
         positions.retain(|at, offset| self.committed.get(at) != Some(offset));
-        // With the epochs, the group's next reader notices a truncation.
+        // The commit includes the leader epochs, so that the group's next consumer can detect a truncation.
         let epoch = |at: &TopicPartition, offset| self.fetcher.epoch_before(at, offset);
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();

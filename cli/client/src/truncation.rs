@@ -1,7 +1,8 @@
-//! Detects by leader epochs that a partition has lost records which a reader has passed (KIP-320).
+//! Uses leader epochs to detect that a partition was truncated below a reader's position (KIP-320).
 //!
-//! Each Fetch names the leader epoch, so a reader learns of every new one. It then asks the leader where the epoch of
-//! its last record ends. If that is below its position, the offsets in between now belong to other records.
+//! Each Fetch names the current leader epoch, so a reader learns of every new one. It then sends OffsetForLeaderEpoch
+//! for the epoch of the last record that it has read. If that epoch ends below its position, the offsets in between now
+//! belong to other records.
 
 use std::ops::Range;
 
@@ -16,25 +17,27 @@ use wire::msg::offset_for_leader_epoch::{
 use crate::conn::Conn;
 use crate::partitions::{TopicPartition, by_topic};
 
-/// The leader epochs that a reader has passed in one partition.
+/// The leader epochs of the records that a reader has read from one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Trail {
-    /// The newest epochs of its batches, each with the offset from which it was read.
+    /// The most recent epochs in ascending order, each with the first offset that was read in it.
     epochs: Vec<(i32, i64)>,
-    /// The leader epoch in which the position was last known to be right.
+    /// The partition's leader epoch when the position was last validated, or records were last read.
     checked: Option<i32>,
 }
 
-/// A leader's last epoch up to the requested one, and its end offset. Both are −1 if it cannot tell.
+/// The result of OffsetForLeaderEpoch: the leader's highest epoch that is not above the requested one, and the end
+/// offset of that epoch. Both are −1 if the leader does not know them.
 pub(crate) type EpochEnd = (i32, i64);
 
 impl Trail {
-    /// The trail of a committed offset, whose `epoch` is −1 if it is unknown.
+    /// The trail of a reader that resumes at a committed offset. `epoch` is −1 if the commit had no leader epoch.
     pub(crate) fn committed(offset: i64, epoch: i32) -> Self {
         Self { epochs: Vec::from_iter((epoch >= 0).then_some((epoch, offset))), checked: None }
     }
 
-    /// Notes the offsets that were `read` from a response of the leader of epoch `current`.
+    /// Notes the epochs of those `batches` that overlap the offsets in `read`. The batches come from a Fetch in the
+    /// leader epoch `current`.
     pub(crate) fn note(&mut self, current: i32, batches: &[u8], read: Range<i64>) {
         self.checked = (current >= 0).then_some(current);
         for batch in Batches::new(batches).map_while(Result::ok) {
@@ -54,14 +57,18 @@ impl Trail {
         self.epochs.iter().rfind(|(_, from)| *from < offset).map(|(epoch, _)| *epoch)
     }
 
-    /// The epoch whose end the leader of epoch `current` has to be asked for, before the next Fetch.
+    /// The epoch whose end offset must be requested before the next Fetch. `None` if the position is already validated
+    /// in the leader epoch `current`, or no epoch is known.
     pub(crate) fn doubted(&self, current: i32) -> Option<i32> {
         let last = self.epochs.last().map(|(epoch, _)| *epoch).or(self.checked);
         last.filter(|_| current >= 0 && self.checked != Some(current))
     }
 
-    /// Returns the offset up to which the leader has what was read below `position`. If this reader has not seen
-    /// the leader's epoch, an earlier one is doubted next.
+    /// Applies the leader's response, and returns the offset at which its log diverges from the records that were read,
+    /// or `position` if it does not diverge.
+    ///
+    /// The leader may return an epoch of which this reader has read nothing. The logs may then diverge even earlier, so
+    /// [`Self::doubted`] returns the reader's previous epoch for another request.
     pub(crate) fn validate(&mut self, current: i32, (epoch, end): EpochEnd, position: i64) -> i64 {
         if epoch < 0 || end < 0 {
             *self = Self { epochs: Vec::new(), checked: Some(current) };
@@ -77,12 +84,12 @@ impl Trail {
     }
 }
 
-/// Asks a leader where epochs end. `wanted` has each partition's current epoch, and the epoch to look up.
+/// Sends OffsetForLeaderEpoch. `wanted` has each partition's current leader epoch, and the epoch to look up.
 pub(crate) fn epoch_ends(
     conn: &mut Conn,
     wanted: &[(TopicPartition, (i32, i32))],
 ) -> Result<Vec<(TopicPartition, ErrorCode, EpochEnd)>> {
-    // Before version 3, only brokers may ask.
+    // Before version 3, only brokers may send this request, so the end offsets stay unknown.
     if !conn.version::<OffsetForLeaderEpochRequest<'_>>().is_ok_and(|version| version >= 3) {
         return Ok(wanted.iter().map(|(at, _)| (at.clone(), ErrorCode::NONE, (-1, -1))).collect());
     }
@@ -108,7 +115,8 @@ pub(crate) fn epoch_ends(
     Ok(ends)
 }
 
-/// With fewer epochs, a reader still goes back to the end of the leader's epoch, as Kafka's consumer does.
+/// How many epochs a trail keeps. If a truncation reaches further back, the reader still moves to the end offset that
+/// the leader returns, as Kafka's consumer does.
 const EPOCHS_MAX: usize = 16;
 
 #[cfg(test)]
@@ -136,8 +144,8 @@ mod tests {
     use crate::conn::Access;
     use crate::fetcher::{Fetcher, Reset};
 
-    /// Serves one partition, with a record for each epoch in `log`. The last one is the leader's, and the first one
-    /// gives the topic id.
+    /// Responds as the leader of one partition. Each element of `log` is the leader epoch of one record. The last
+    /// element is also the current leader epoch, and the topic id is derived from the first.
     fn respond(frame: &[u8], port: u16, log: &[i32]) -> Vec<u8> {
         let (mut cur, mut w, current) = (Cursor::new(frame), Writer::new(), log[log.len() - 1]);
         let header = RequestHeader::decode(&mut cur).expect("a header");

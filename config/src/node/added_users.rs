@@ -2,7 +2,7 @@
 //!
 //! Each node logs in there with the `username` of its own file, and this node's file does not say which users
 //! are nodes. Rejecting one would split the cluster. So users are removed only if another setting lists the nodes.
-//! The others are checked for each request, against the users that the nodes name in their registrations.
+//! Otherwise each request's user is checked against the users that the nodes name in their registrations.
 
 use super::start::AtStart;
 use crate::client::ClientSecurity;

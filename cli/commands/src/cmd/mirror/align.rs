@@ -69,7 +69,7 @@ pub(super) fn start(args: &MirrorChange, source: &MirrorSource) -> Result<()> {
     };
     let end = clusters.drive(args.execution.timeout, &mut next, &mut |_, _| ())?;
     end.or_fail(args.execution.timeout, GOES_ON)?;
-    // An interrupted run may have ended before this wait.
+    // The command waits for the groups here too, because an earlier run may have been interrupted before it did.
     await_groups(&mut clusters, &args.scope.mirror, args.execution.timeout)?;
     println!("Started mirror {name}.");
     Ok(())

@@ -129,7 +129,7 @@ pub(super) fn abort_ongoing(cluster: &mut Cluster, open: &[(String, Transaction)
         match transactions::abort(cluster, id) {
             Ok(()) => println!("Aborted the open transaction of {}.", printable(id)),
             Err(error) if Cause::of(&error) == Cause::Denied => outcome = outcome.and(Err(error)),
-            // Each further attempt might wait as long for a broker.
+            // Any other error ends the loop, because each further abort might wait just as long for a broker.
             Err(error) => return Err(error),
         }
     }

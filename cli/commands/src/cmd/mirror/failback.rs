@@ -47,7 +47,7 @@ pub(super) fn run(args: &FailbackArgs) -> Result<()> {
         if let (Step::Wait(why), Some(mirror)) = (&step, &here.mirror)
             && let Err(error) = abort_transactions(&mut clusters.here, mirror)
         {
-            // That is no reason to give up, because the transactions still end at their timeout.
+            // A failed abort does not end the failback, because the transactions still end at their timeout.
             let error = printable(&format!("{error:#}"));
             if !std::mem::replace(&mut has_warned, true) {
                 eprintln!(

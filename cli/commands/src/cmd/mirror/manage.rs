@@ -123,12 +123,13 @@ pub(super) fn alter(args: &AlterMirrorArgs) -> Result<()> {
     Ok(())
 }
 
-/// It is no failure, because the ACLs may be copied before the authorizer is switched on.
+/// Warns if the mirror copies ACLs to a cluster without an authorizer. That is not an error, because an operator may
+/// copy the ACLs before switching the authorizer on.
 fn warn_of_idle_acls(cluster: &mut Cluster, settings: &[MirrorSetting]) {
     let copies_acls = |it: &MirrorSetting| {
         it.key == key::ACLS_INCLUDE && it.value.as_ref().is_some_and(|it| !it.is_empty())
     };
-    // The filter keeps the response small.
+    // Only the error code matters, so the request filters by a principal to keep the response small.
     if settings.iter().any(copies_acls)
         && acls::list(cluster, Some("User:*"))
             .is_err_and(|it| code_of(&it) == ErrorCode::SECURITY_DISABLED)

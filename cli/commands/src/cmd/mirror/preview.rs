@@ -57,8 +57,8 @@ pub(super) fn tails(compared: &SortedMap<TopicPartition, Compared>) -> Shown {
     longer.map(|(at, it)| (at.clone(), it.here.1 - it.only_here()..it.here.1)).collect()
 }
 
-/// Names and returns the records that go because a copy's log start offset follows the source's. No comparison
-/// reaches them.
+/// Prints and returns the offsets that lie below the source's log start offsets. A copy adopts those start offsets, so
+/// it deletes these records without comparing them with the source.
 pub(super) fn print_expired(compared: &SortedMap<TopicPartition, Compared>) -> Shown {
     let below = compared.iter().map(|(at, it)| (at.clone(), it.here.0..it.here.1.min(it.there.0)));
     let below: Shown = below.filter(|it| !it.1.is_empty()).collect();

@@ -15,7 +15,8 @@ use operations::words::some;
 use super::drive::Clusters;
 use super::preview;
 
-/// Lists those records, unless they have expired. Returns why the source must not follow this cluster, if any is left.
+/// Prints the unexpired records that the source has and this cluster has deleted. If there are any, it returns the
+/// reason why the source must not start to copy this cluster.
 pub(super) fn check(clusters: &mut Clusters, mirror: &MirrorSummary) -> Result<Option<String>> {
     let (here, source) = clusters.both()?;
     let lacking = below_starts(here, source, mirror)?;
@@ -37,12 +38,13 @@ pub(super) fn check(clusters: &mut Clusters, mirror: &MirrorSummary) -> Result<O
     )))
 }
 
-/// Those of the first offsets of a cluster's logs that have a record which its own retention by time still keeps.
+/// Keeps only those ranges of `oldest` that contain a record which has not expired under the topic's `retention.ms` in
+/// `cluster`. Each range is at the start of a partition's log.
 pub(super) fn unexpired(cluster: &mut Cluster, mut oldest: Shown) -> Result<Shown> {
     let (mut cutoffs, mut wanted) = (SortedMap::new(), SortedMap::new());
     for at in oldest.keys() {
         let cutoff = cutoffs.entry(at.topic.clone()).or_insert_with(|| {
-            // The commands need no right to describe configs.
+            // The user may lack the permission to describe configs. No record counts as expired then.
             let all =
                 configs::describe(cluster, &Resource::Topic(at.topic.clone())).unwrap_or_default();
             let config = |key: &str| all.iter().find(|it| it.name == key)?.value.clone();
@@ -51,7 +53,8 @@ pub(super) fn unexpired(cluster: &mut Cluster, mut oldest: Shown) -> Result<Show
         wanted.insert(at.clone(), *cutoff);
     }
     for (at, found) in offsets::look_up(cluster, &wanted)? {
-        // A lookup does not find records without a timestamp.
+        // A lookup by time does not find records without a timestamp. So if nothing expires, the range is kept even if
+        // the lookup finds no record and returns −1.
         let lowest = if wanted[&at] == 0 { -1 } else { 0 };
         if !(lowest..oldest[&at].end).contains(&found?.offset) {
             oldest.remove(&at);
@@ -72,8 +75,8 @@ fn below_starts(here: &mut Cluster, source: &mut Cluster, mirror: &MirrorSummary
     Ok(below.filter(|it| !it.0.is_empty()).map(|(range, at)| (at, range)).collect())
 }
 
-/// The timestamp before which the records of a topic with these configs have expired. `retention.bytes` and
-/// compaction do not count, because nothing shows that they, and not a drill, have removed a record.
+/// The timestamp before which the records of a topic with these configs have expired. `retention.bytes` and compaction
+/// are ignored, because a record that they have removed looks the same as one that a drill has deleted.
 fn kept_since(config: &dyn Fn(&str) -> Option<String>, now_ms: i64) -> i64 {
     let deletes = config("cleanup.policy").is_some_and(|it| it.contains("delete"));
     match config("retention.ms").and_then(|it| it.parse::<i64>().ok()) {
