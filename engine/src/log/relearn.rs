@@ -34,8 +34,9 @@ pub(super) fn replay(
     now_ms: i64,
 ) -> SmallVec<[AbortedTxn; 1]> {
     let header = &found.header;
-    // A repair fetches nothing below the log start offset, so a gap or an empty batch there may hide a marker. The
-    // transactions that are open here have only deleted records, and one that goes on is opened by its next batch.
+    // A repair fetches nothing below the log start offset, so a gap or an empty batch there may stand for a lost
+    // marker, whose transaction would stay open for ever. It is safe to forget the open transactions, because all their
+    // records so far are deleted. If one of them continues, its next batch opens it again.
     if producers.end().0 < log_start
         && (header.base_offset > producers.end()
             || header.records_count == 0 && !header.has_producer())

@@ -14,11 +14,11 @@ use crate::cache::SegmentUid;
 use crate::error::LogError;
 
 impl Log {
-    /// Examines the closed segments whose aborted transactions have no checksum, because no read notices damage there.
-    /// Returns those that the rest of the scrub can skip.
+    /// Examines the closed segments whose index of aborted transactions has no checksum. They come first, because a
+    /// read cannot detect damage in such an index. Returns the examined segments, which the rest of the scrub skips.
     async fn scrub_unconfirmed(self: &Rc<Self>, throttle: &Throttle) -> SortedSet<SegmentUid> {
         let (cx, mut found) = (&self.site.cx, SortedSet::new());
-        // A roll may still be writing the sum.
+        // Wait for a running roll, which may still be writing the index's checksum.
         drop(self.side_files_lock.lock().await);
         let mut closed = self.segments.starting_at(self.log_start());
         closed.pop();
@@ -37,8 +37,8 @@ impl Log {
 }
 
 impl LogDir {
-    /// Whether this core should scrub at once: the last process crashed, or was Kafka, whose indexes have no checksums,
-    /// or the last scrub was interrupted or left damage to repair.
+    /// Whether this core should scrub at once. That is the case after a crash, after Kafka has run here (its indexes
+    /// have no checksums), and if the last scrub was interrupted or left damage to repair.
     pub async fn is_scrub_due(&self) -> bool {
         let is_unproven = self.contents().clean.is_none() || !self.is_ours();
         is_unproven && !self.contents().partitions.is_empty()

@@ -114,19 +114,21 @@ impl Log {
         self.cut(&floor, position, new_end, Later::SetAside(label)).await.map_err(failed)
     }
 
-    /// Takes the records from `end` on out of the checkpoint's committed ones, or a start after a crash would report
-    /// them as lost. A log that is truncated into its remote part begins again at its log start offset.
+    /// Lowers the committed end in the checkpoint before a truncation to `end`. Otherwise a start after a crash
+    /// would report the truncated records as lost. A log that is truncated into its remote part begins again at
+    /// its log start offset.
     async fn record_lower_end(&self, end: i64, is_remote: bool) {
         let end = if is_remote { self.log_start() } else { end };
-        // The metadata log's high watermark is not the quorum's.
+        // The metadata log's own high watermark does not show what the quorum has committed.
         if self.site.is_metadata() {
             return;
         }
         if self.high_watermark.get() > end {
-            // A capture that is under way must not bring the old high watermark back.
+            // This invalidates a checkpoint entry that is being captured, which would have the old high watermark.
             self.truncations.update(|count| count + 1);
         }
-        // If a gap comes before `end`, the next start finds the log's end anywhere in that segment.
+        // If a gap in the offsets precedes `end`, the log end offset after a restart may lie anywhere in that segment.
+        // So the checkpoint gets the segment's base offset.
         let has_gaps = self.may_lack(end) || self.mirrored().allows_gap_before(end);
         let segment = self.segments.at(end - 1).filter(|_| has_gaps);
         let lowest = segment.map_or(end, |it| it.base.max(self.log_start()).min(end));

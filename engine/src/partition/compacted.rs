@@ -36,7 +36,7 @@ impl Partition {
         self.log.compaction.last_removal()
     }
 
-    /// What a replica that copies this log is told with the records.
+    /// The state of compaction that a Fetch response reports to a replica that copies this log.
     #[must_use]
     pub fn compaction_report(&self) -> CompactionReport {
         CompactionReport { bounds: self.compacted(), last_removal: self.last_removal() }
@@ -193,7 +193,8 @@ impl Partition {
         self.begin_pending_role();
         self.check_following(epoch)?;
         self.note_copy(None);
-        // The new copy may lack the tombstones of records that another replica's repair has read from this one.
+        // Another replica may be repairing itself from this log, and the new copy may lack the tombstones of records
+        // that it has already fetched. Recording a removal makes that repair begin again.
         self.log.compaction.note_removal(self.cx.rt.now());
         let unfinished = Unfinished::begin(&self.log, "a truncation");
         let truncated = self.log.truncate_outdated().await;

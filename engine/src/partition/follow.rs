@@ -422,7 +422,8 @@ impl Partition {
         unfinished.done();
         truncated?;
         if self.log.log_end() < committed && !matches!(keep, Keep::Nothing) {
-            // The old entry no longer fits the log, so a start after a crash would have to read more.
+            // The checkpoint's entry no longer matches the truncated log, so a start after a crash would have to
+            // read more of the log.
             self.log.checkpoint_soon();
         }
         // The producer state was rebuilt; mark the transactions that end below the high watermark

@@ -65,8 +65,9 @@ impl Shard {
         }
     }
 
-    /// Deletes the offsets that clients have committed during a drill, after the source's have replaced all that
-    /// they can. `drill_of` gives the time of a topic's drill in Unix milliseconds. The response is an empty list.
+    /// Deletes the offsets that clients have committed here during a drill. Call it after the source's offsets are
+    /// copied, so that it deletes only those for which the source has no replacement. `drill_of` returns when a topic's
+    /// drill began and ended, in Unix milliseconds. The response is an empty list.
     pub fn undo_drill(
         &mut self,
         ticket: Ticket,
@@ -110,7 +111,7 @@ impl Shard {
             if !is_of_topic || old.offset <= offset || old.commit_ms > time_ms {
                 return None;
             }
-            // A client's offset keeps its time, by which it is known to be from a drill.
+            // An offset that a client has committed keeps its commit time, by which `undo_drill` recognizes it.
             let lowered = CommittedOffset {
                 offset,
                 leader_epoch: -1,

@@ -30,8 +30,8 @@ pub struct CompactionBounds {
     /// Only tombstones and markers below this offset were removed. A replica whose log ends earlier may have
     /// records that they have deleted or aborted.
     pub removed_below: Offset,
-    /// The last leader epoch in which a replica began to lead before its copy was complete. A replica whose log is
-    /// from before that may have the only records of some keys.
+    /// The last leader epoch in which a replica became leader before it had finished copying the log. A replica whose
+    /// log is older than that epoch may have the only remaining records of some keys.
     pub lacks_keys_since: Option<LeaderEpoch>,
 }
 
@@ -66,12 +66,13 @@ impl CompactionBounds {
     }
 }
 
-/// What a replica tells those that copy its log.
+/// The state of a replica's compaction, which it sends to the followers and repairs that fetch from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionReport {
     /// How far compaction has changed the log.
     pub bounds: CompactionBounds,
-    /// When a tombstone or a marker was last removed, by that replica's clock. Others only notice that it changes.
+    /// When the replica last removed a tombstone or a marker, by its own clock. Other nodes only check whether
+    /// the value has changed.
     pub last_removal: Instant,
 }
 

@@ -16,7 +16,8 @@
 //! when a tombstone's delete horizon has passed.
 //!
 //! A log records [how far it has removed tombstones and markers](bounds), because a replica that has missed
-//! one must copy the log again. It keeps those that followers which catch up, and repairs, still need.
+//! one must copy the log again. Compaction keeps the tombstones and markers that a lagging follower, or the repair of
+//! another replica, still has to fetch.
 //!
 //! Removing or replacing closed segments takes the log's `segments.lock`, which does not block
 //! appends.
@@ -198,7 +199,8 @@ impl Log {
         }
         let cleaned = Pass::run(self, cleaner, map_memory, dirty_log, now_ms).await;
         if matches!(cleaned, Err(LogError::Corrupt { .. } | LogError::Io { .. })) {
-            // Wait for a truncation that is under way, because it changes the files before it is counted.
+            // A running truncation may have caused the error. It changes the files before it increments `truncations`,
+            // so wait for it to finish before the check below.
             drop(self.segments.lock.lock().await);
         }
         match cleaned {

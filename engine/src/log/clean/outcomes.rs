@@ -17,13 +17,15 @@ use crate::batch::legacy::stored_header;
 use crate::error::LogError;
 use crate::ids::ProducerId;
 
-/// What a pass has taken from the index about the transactions whose markers it has not passed yet.
+/// The outcomes, commit or abort, that a compaction pass has assumed from the index for the transactions whose markers
+/// it has not reached yet.
 #[derive(Debug, Default)]
 pub(super) struct Outcomes {
-    /// Deleted records do not count, because the log may have forgotten their transactions.
+    /// Batches below this offset are ignored, because the log may no longer know their transactions.
     log_start: i64,
     open: BTreeMap<ProducerId, Assumed>,
-    /// From the first batch of a transaction that the index has wrong, to its marker or its entry.
+    /// The offsets of the first transaction for which the index is wrong. They reach from its first batch to its
+    /// marker, or to the abort marker that the index claims.
     wrong: Option<RangeInclusive<i64>>,
 }
 
@@ -32,7 +34,7 @@ struct Assumed {
     first: i64,
     /// The offset of the abort marker, or `None` if the transaction counts as committed.
     aborted_at: Option<i64>,
-    /// Whether the pass has read ahead to the marker.
+    /// Whether the marker needs no further check, because the pass has read ahead for it.
     is_checked: bool,
 }
 
@@ -41,7 +43,7 @@ impl Outcomes {
         Self { log_start, ..Self::default() }
     }
 
-    /// Notes what the index says of a transactional batch.
+    /// Notes the outcome that the index gives for a transactional batch, to compare it with the marker later.
     pub(super) fn assume(&mut self, batch: &BatchView<'_>, aborted_at: Option<i64>) {
         if batch.records_count == 0 || batch.last_offset().0 < self.log_start {
             return;
@@ -55,18 +57,18 @@ impl Outcomes {
         }
     }
 
-    /// Ends the transaction of a control batch that the pass has reached.
+    /// Checks a marker that the pass has reached, and stops tracking the transaction that it ends.
     pub(super) fn end(&mut self, control: &BatchView<'_>) {
         if self.check(control) {
             self.open.remove(&control.producer_id);
         }
     }
 
-    /// Compares a marker with what was assumed. Returns whether it ends an open transaction.
+    /// Compares a marker with the outcome that the index gave. Returns whether it ends a tracked transaction.
     fn check(&mut self, control: &BatchView<'_>) -> bool {
         let Some(txn) = self.open.get_mut(&control.producer_id) else { return false };
         let offset = control.base_offset.0;
-        // A marker that compaction has emptied shows no outcome.
+        // If compaction has emptied the control batch, it no longer shows whether it was a commit or an abort.
         if control.records_count > 0 && !txn.is_checked {
             let Ok(Some(marker)) = EndTxnMarker::of_batch(control) else { return false };
             if txn.aborted_at != (!marker.commit).then_some(offset) {
@@ -77,7 +79,8 @@ impl Outcomes {
         true
     }
 
-    /// Checks the outcomes so far, and reads from offset `from` on for the markers that are still to come.
+    /// Verifies all outcomes that the pass has assumed so far. It reads ahead from offset `from` to find the markers of
+    /// the transactions that are still open.
     ///
     /// # Errors
     /// `Corrupt` if an index is wrong. It is then rebuilt.
@@ -116,7 +119,8 @@ impl Outcomes {
             Some(_) if truncations != log.truncations.get() => Err(LogError::Retry),
             Some(offsets) => Err(log.reject_txns(offsets)),
             None => {
-                // Without any marker, consumers go by the index too.
+                // If a transaction has no marker below the high watermark, the index is trusted. Consumers rely
+                // on it in that case too.
                 self.open.values_mut().for_each(|txn| txn.is_checked = true);
                 Ok(())
             }

@@ -115,7 +115,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Fails unless the markers confirm what the index has said of the batches below offset `end`.
+    /// Fails if the markers contradict the index of aborted transactions for a batch below offset `end`.
     async fn confirm_outcomes(&mut self, end: i64) -> Result<(), LogError> {
         self.txns.outcomes.confirm(self.log, end, &self.cleaner.throttle, self.truncations).await
     }
@@ -247,7 +247,8 @@ impl<'a> Pass<'a> {
         }
         let fresh = sink.finish().await?;
         self.record_bounds().await?;
-        // A follower or a repair may have begun to copy the log meanwhile.
+        // A follower or a repair may have begun to copy the log during this pass, and need the tombstones and markers
+        // that the pass has removed.
         if self
             .removed_below
             .is_some_and(|end| !self.log.compaction.may_remove_below(end, cx.rt.now()))

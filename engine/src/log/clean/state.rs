@@ -21,7 +21,8 @@ pub(crate) struct Compaction {
     last_removal: Cell<Instant>,
     /// Tombstones and markers from this offset on are kept for followers that catch up.
     kept_from: Cell<Option<Offset>>,
-    /// All tombstones and markers are kept until then, for another replica's repair.
+    /// Compaction keeps all tombstones and markers until this time, because another replica is being
+    /// repaired from this one.
     kept_until: Cell<Instant>,
     /// The leader epoch in which a follower copies compacted records, and when it last did.
     copy: Cell<Option<(LeaderEpoch, Instant)>>,

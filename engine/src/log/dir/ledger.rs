@@ -218,10 +218,10 @@ impl LogDir {
         entries.map(|entry| Offset(entry.offset.min(entry.high_watermark))).max()
     }
 
-    /// Durably lowers a log's [committed end](LogDir::committed_end) to `to`, if it is above `end`. This captures
-    /// nothing, so the caller may hold the log's locks.
+    /// Durably lowers a log's [committed end](LogDir::committed_end) to `to`, if it is above `end`. This only edits the
+    /// existing entry and does not capture the log's state, so the caller may hold the log's locks.
     pub(in crate::log) async fn lower_committed_end(self: &Rc<Self>, log: &Log, end: i64, to: i64) {
-        // A full disk must not keep a follower from truncating.
+        // A failed write is only logged, because a full disk must not keep a follower from truncating.
         if self.ledger.lower_committed(log.key(), end, to)
             && let Err(error) = Box::pin(self.write_ledger()).await
         {

@@ -72,7 +72,8 @@ impl TxnCheck {
         Self { stored, complete_from, log_start, open, begun: SortedSet::new(), is_right: true }
     }
 
-    /// Expects an entry for each abort of a transaction that is open in `producers`, the state at the segment's start.
+    /// Takes the producer state at the segment's start. If a transaction that is open there is aborted in this segment,
+    /// the index must have an entry for it.
     pub(super) fn continue_from(&mut self, producers: &ProducerStates) {
         let log_start = self.log_start;
         let open = producers

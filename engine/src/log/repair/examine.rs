@@ -208,7 +208,8 @@ impl Repairer<'_> {
         let complete_from = if self.log.may_lack(base) { end } else { base };
         let mut txns =
             txns.map(|stored| TxnCheck::new(stored, complete_from, self.log.local_start()));
-        // Without checksums, nothing else shows that the entry of a marker without records in this segment is missing.
+        // An abort marker may end a transaction whose records all lie in earlier segments. If the segment has no
+        // checksums, only the producer snapshot can show that the index lacks the entry for such a marker.
         if let Some(check) = txns.as_mut().filter(|_| covered == 0 && complete_from == base)
             && let Ok(Some(producers)) = self.log.snapshot_at(base).await
         {

@@ -25,8 +25,8 @@ pub trait OtherReplicas {
         uncommitted: bool,
     ) -> LocalBoxFuture<'_, RepairResponse>;
 
-    /// What a replica has said of its compaction with the last batches that it sent. Apache Kafka and older releases
-    /// say nothing.
+    /// The state of compaction that a replica has reported in its last response. Apache Kafka and older
+    /// releases do not report it.
     fn compaction(&self, _replica: usize) -> Option<CompactionReport> {
         None
     }

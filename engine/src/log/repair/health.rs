@@ -58,7 +58,7 @@ pub(crate) struct Verified {
     confirmed_ms: Cell<i64>,
     /// Whether the transaction index is a copy of one that nothing had confirmed.
     copies_unconfirmed_txns: Cell<bool>,
-    /// Whether compaction has had the transaction index rebuilt.
+    /// Whether compaction has already found the transaction index wrong once, and requested its rebuild.
     had_txns_rejected: Cell<bool>,
 }
 
@@ -177,7 +177,7 @@ impl Health {
         self.withholds_txns.set(true);
     }
 
-    /// Returns whether this is the first time.
+    /// Notes that compaction has found the transaction index wrong. Returns whether this is the first time.
     pub(in crate::log) fn note_txns_rejected(&self) -> bool {
         !self.verified.had_txns_rejected.replace(true)
     }

@@ -1,8 +1,9 @@
 //! `segments.odradek` in a compacted partition's directory: the closed segments that had records when it was written.
 //!
-//! Without it, the gap that a lost segment leaves would pass for compaction. The list may be out of date, because
-//! nothing waits for it and older releases do not write it. So it only says where [`lost`](super::lost) has to look.
-//! Apache Kafka's compaction does leave such gaps, so a list of another generation of the log directory is ignored.
+//! Without this list, the gap that a lost segment leaves would look like the result of compaction. The list may be out
+//! of date, because nothing waits for it to be written and older releases do not write it. So it only names the
+//! segments that [`lost`](super::lost) has to check. Apache Kafka's compaction can remove a segment and leave such a
+//! gap, so a list from another generation of the log directory is ignored.
 //!
 //! ```text
 //! [ common header ][ generation u64 ][ topic id ][ partition i32 ][ base offset i64 ] ...     little-endian
@@ -53,7 +54,8 @@ impl Log {
         }
         let mut closed = self.segments.all();
         closed.pop();
-        // Compaction can merge an empty segment into the one before it without a trace.
+        // Empty segments are not listed. Compaction can merge one into its predecessor without a trace, and it
+        // would then look lost.
         closed.retain(|segment| segment.size() > 0);
         if closed.is_empty() {
             return None;

@@ -47,7 +47,8 @@ pub(in crate::log) async fn create_lost_segments(
     let has_no_gaps = !spec.config.cleanup_policy.compact && spec.cleaned_through.is_none();
     let may_lag = contents.clean.is_none() && spec.config.cleanup_policy.delete;
     if start.is_some() && !has_no_gaps && !may_lag {
-        // Retention has deleted nothing from that offset on, so a renamed file there is left from compaction.
+        // Retention has deleted nothing from `start` on, so a segment there that is renamed for deletion is one that
+        // compaction has replaced.
         found.deleted_logs.clear();
     }
     let has_only_epochs =
@@ -66,7 +67,8 @@ pub(in crate::log) async fn create_lost_segments(
             let path = |kind: FileKind| names::deleted(&kind.path(&spec.path, base));
             end_of(site, &path, len).await.filter(may_follow)
         }
-        // Only a start offset that has a start file can lie inside a segment.
+        // The log start offset from the leader epoch file is a segment's base offset, unless a start file records it.
+        // Only in that case can it lie inside a segment.
         _ => {
             in_epochs.filter(|it| start_file::Found::among(site, &files.entries).offset < Some(*it))
         }
@@ -112,10 +114,13 @@ fn start_of_epochs(files: &DirFiles) -> Option<i64> {
     epochs.entries().first().map(|(_, start)| *start)
 }
 
-/// The `listed` segments that are missing with their indexes between two others, in a log that starts at `start`.
+/// Returns the `listed` segments that are lost, together with their indexes, between two existing segments. `start` is
+/// the log start offset.
 ///
-/// Compaction may have merged such a segment into the one before, but it keeps the last batch of what it merges. After
-/// a truncation, a segment ends where the next one begins. So in both cases the one before ends after that base offset.
+/// A listed segment can also be gone because compaction has merged it into its predecessor, or because the log was
+/// truncated. Compaction keeps the last batch of what it merges, and after a truncation a segment ends where the next
+/// one begins. In both cases the predecessor ends after the listed base offset, so the segment counts as lost only if
+/// the predecessor does not.
 async fn lost_of_listed(
     site: &Site,
     spec: &LogSpec,

@@ -198,8 +198,8 @@ impl Log {
         })
     }
 
-    /// Withholds the transaction indexes of the segments at `offsets` until a replay, because the markers contradict
-    /// them. If a replay has not helped, only the returned error remains, and compaction stops.
+    /// Handles transaction indexes that the markers contradict. The indexes of the segments at `offsets` are not used
+    /// until a replay has rebuilt them. If that was already tried, this only returns the error, which stops compaction.
     pub(in crate::log) fn reject_txns(&self, offsets: RangeInclusive<i64>) -> LogError {
         let mut segments = self.segments.starting_at(*offsets.start());
         segments.retain(|it| it.base <= *offsets.end() && it.size() > 0);
@@ -282,7 +282,8 @@ impl Repairer<'_> {
         let first = self.log.segments.first_base();
         let is_deleted = marks.segments.borrow().first().is_some_and(|base| *base < first);
         if is_deleted && marks.lacks_batches_below(first) && marks.unstable_from.get().is_some() {
-            // Retention came before the repair. Only a replay ends the transactions whose markers were skipped.
+            // Retention has deleted a damaged segment before it was repaired. Transactions whose markers were in the
+            // damage are still open, and only a replay ends them, so a remaining segment is marked for one.
             marks.insert(self.log.markable_from(first));
         }
         marks.segments.borrow_mut().retain(is_there);

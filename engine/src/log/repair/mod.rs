@@ -290,15 +290,15 @@ impl Repairer<'_> {
         self.check_store_searched(replicas)
     }
 
-    /// Fills the holes one by one. If the topic was compacted earlier, the part from which tombstones or markers were
-    /// removed comes from one replica, provided that one can supply it.
+    /// Fills the holes one by one. If the topic used to be compacted and a hole lies where tombstones or markers were
+    /// removed, that whole part of the log is fetched from a single replica instead, provided that one can supply it.
     async fn repair_ranges(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
         let (marks, log_start) = (&self.log.repair.marks, self.log.log_start());
         let mut may_refetch = replicas.count() > 0 && !self.log.is_tiered();
         if may_refetch && marks.must_refetch() && log_start < self.removed_below(replicas) {
             may_refetch = self.refetch_compacted_part(replicas).await?;
             if !self.segments_with_holes().is_empty() {
-                // The holes are now filled one by one, and the mark would keep their replay from running.
+                // The remaining holes are filled one by one below, and `must_refetch` would block their replay.
                 marks.set_must_refetch(false);
             }
         } else {
@@ -314,7 +314,8 @@ impl Repairer<'_> {
             {
                 self.replay_marked().await?;
             }
-            // The responses also tell what the other replicas have removed.
+            // This comes first, because the responses also report which tombstones and markers the other
+            // replicas have removed.
             let can_patch = self.can_patch(&segment, replicas).await;
             let below = self.removed_below(replicas);
             let is_in_part =
@@ -323,8 +324,9 @@ impl Repairer<'_> {
                 if self.refetch_compacted_part(replicas).await? {
                     continue;
                 }
-                // Retention may have deleted that part's start elsewhere, so waiting might never help. A deleted
-                // key that reappears is better than records that cannot be read.
+                // Fall back to filling the holes. Retention may have deleted the start of the compacted part on the
+                // other replicas, so waiting might never help. A deleted key may reappear this way, but that is better
+                // than records that cannot be read.
                 may_refetch = false;
                 marks.set_must_refetch(false);
             }
@@ -335,15 +337,17 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// The offset below which this replica, or one that has responded, may have removed tombstones or markers.
+    /// The offset below which tombstones or markers may have been removed, on this replica or on any
+    /// other that has responded.
     fn removed_below(&self, replicas: &dyn OtherReplicas) -> i64 {
         let others = (0..replicas.count()).filter_map(|replica| replicas.compaction(replica));
         let own = self.log.compaction.bounds();
         others.fold(own, |bounds, other| bounds.max(other.bounds)).removed_below.0
     }
 
-    /// Returns false if no replica can supply that part, the disk has no room for a second copy, or retention is
-    /// deleting that part. Retention would probably interrupt the next attempt too.
+    /// Fetches the part of the log below [`Self::removed_below`] again from a single replica. Returns false if no
+    /// replica can supply that part, the disk has no room for a second copy, or retention is deleting that part.
+    /// Retention would probably interrupt the next attempt too.
     async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
         let first = self.log.segments.first_base();
         match self.refetch_whole(replicas, self.removed_below(replicas)).await {

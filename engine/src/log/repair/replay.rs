@@ -122,18 +122,21 @@ impl Repairer<'_> {
             return true;
         }
         if active.base == base {
-            // A snapshot has only each producer's last batch, and the hole may have hidden one that is retried.
+            // A snapshot has only each producer's last batch. The hole may have hidden an earlier one, which the
+            // producer state needs in order to recognize a retry as a duplicate.
             return active.size() <= RECENT_BYTES;
         }
-        // Compaction drops the index entry of an aborted transaction that has no records left, and the repair may have
-        // brought those back. Where markers were removed too, the replay would leave the transaction open for ever.
+        // Compaction drops an aborted transaction's index entry once none of its records are left. The repair may have
+        // brought such records back, so the replay continues in order to restore the entry. It does not continue where
+        // markers were removed too, because the transaction would then stay open for ever.
         let bounds = self.log.compaction.bounds();
         producers.has_open_transactions()
             && (bounds.removed_below.0..bounds.compacted_below.0).contains(&base)
     }
 
-    /// Corrects the snapshot at the start of `segment`, if a hole before it was deleted unrepaired. A transaction whose
-    /// marker was there would stay open. It has no records left, so its outcome does not matter.
+    /// Corrects the producer snapshot at the start of `segment`, if a hole before it was deleted before it could be
+    /// repaired. A transaction whose marker was in that hole would otherwise stay open. All its records are deleted, so
+    /// it does not matter whether it was committed or aborted.
     async fn forget_deleted_txns(
         &self,
         producers: &mut ProducerStates,

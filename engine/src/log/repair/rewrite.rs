@@ -310,7 +310,7 @@ impl Repairer<'_> {
         let (mut staged, mut first_removal) = (Vec::new(), None);
         for segment in old {
             if !self.log.segments.contains(first) {
-                // Retention has deleted it, so the swap would fail.
+                // Retention has deleted the first of the segments to replace, so the swap would fail.
                 return Err(LogError::Retry);
             }
             let offsets =
@@ -324,7 +324,8 @@ impl Repairer<'_> {
                 };
                 let removal = replicas.compaction(replica).map(|it| it.last_removal);
                 if *first_removal.get_or_insert(removal) != removal {
-                    // The copy may have a record whose tombstone or marker that replica has removed since.
+                    // The replica has removed tombstones or markers since the first fetch. The records that are already
+                    // copied may include one whose tombstone or marker can no longer be fetched.
                     return Ok(false);
                 }
                 let (began, before) = (cx.rt.now(), rewrite.fetched_bytes);

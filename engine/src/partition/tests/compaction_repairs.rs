@@ -20,7 +20,7 @@ use crate::partition::*;
 use crate::rt::sim::{Crash, NodeId, World};
 use crate::rt::{Instant, Rt, sim};
 
-/// A replica that has the first log for some fetches, and then the second.
+/// A replica that serves the first log for a number of fetches, and the second log after that.
 struct Source {
     logs: [Copies; 2],
     fetches_left: Cell<i32>,
@@ -69,8 +69,8 @@ fn with_policy(compact: bool, delete: bool) -> TopicConfig {
     TopicConfig { cleanup_policy: CleanupPolicy { compact, delete }, ..config() }
 }
 
-/// A stopped node whose log has the value of a key at offset 1, and its tombstone at 4, unless it has removed
-/// both. Also returns the log with both and without them.
+/// A stopped node whose log has a key's value at offset 1 and its tombstone at offset 4. With `has_removed`, compaction
+/// has removed both. Also returns the log's bytes with these two records, and without them.
 fn with_deleted_key(has_removed: bool) -> (World, NodeId, Vec<u8>, Vec<u8>) {
     let (world, node) = world(1);
     let whole = on(&world, node, async move |rt| {
@@ -282,7 +282,7 @@ fn an_outdated_list_of_segments_raises_no_alarm() {
             let path = partition_dir().join("segments.odradek");
             let list = rt.read_file(&path, 4_096).await.expect("there");
             if change == "Kafka" {
-                // Its compaction leaves no trace of a segment without live records.
+                // Kafka's compaction leaves no trace of a segment without live records.
                 remove_segment(&rt, 3).await;
                 remove_from_root(&rt, "odradek").await;
             }

@@ -334,7 +334,7 @@ fn compaction_swaps_nothing_in_after_a_scrub_has_found_a_transaction_index_wrong
             assert!(poll_immediate(&mut pass).await.is_none());
             rt.sleep(Duration::from_millis(1)).await;
         }
-        // The pass would notice an earlier loss itself.
+        // The index is lost only now, because the compaction pass would detect an earlier loss without the scrub.
         Damage::Missing.apply(&rt).await;
         partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
         assert_eq!(pass.await.err(), Some(LogError::Retry));

@@ -224,7 +224,7 @@ fn a_skipped_marker_that_is_deleted_before_its_repair_leaves_no_transaction_open
         };
         on(&world, node, async move |rt| {
             damage(&rt, &copy, 2..3, Damage::Flip).await;
-            // Without these, the start has to read the first segment.
+            // Without the snapshot and the checkpoint, the start has to read the first segment.
             drop(rt.remove_file(&file(4, "snapshot")).await);
             drop(rt.remove_file(&Path::new(ROOT).join("odradek-core-0.checkpoint")).await);
             let partition = Kit::start(&rt).await.lead(config(), 1).await;

@@ -34,7 +34,7 @@ pub(super) struct Cache {
     pub(super) range_bytes: u64,
     /// The ranges that a reader has passed, oldest first. Some may be needed again, or gone.
     passed: VecDeque<RangeKey>,
-    /// The pages of aborted transactions that got no memory from the budget. Some may be gone.
+    /// The pages of transaction indexes that are cached outside the memory budget. Some may be evicted already.
     spare_pages: Vec<RangeKey>,
     pub(super) cursors: Cursors,
     /// By partition, first offset and end offset of the batches.
@@ -47,15 +47,15 @@ pub(super) struct Cache {
     pub(super) next_sweep: Option<Promise>,
 }
 
-/// A search for aborted transactions that waits for a download. It goes on from there, because the layouts of
-/// all the segments that a long transaction spans may not fit at once.
+/// A search for aborted transactions that waits for a download. It resumes where it stopped instead of starting again,
+/// because the layouts of all the segments that a long transaction spans may not fit into memory at once.
 #[derive(Clone)]
 pub(super) struct TxnSearch {
     /// The first offset that is not searched yet.
     pub(super) offset: i64,
     /// The segment before that offset, which is another segment after an unclean election.
     pub(super) last: Uuid,
-    /// The segment at that offset and the next page of its index, if earlier pages are searched.
+    /// If the search stopped within a paged index: the segment at `offset`, and the next page to search.
     pub(super) page: Option<(Uuid, usize)>,
     pub(super) found: Vec<AbortedTxn>,
     pub(super) used: Instant,
@@ -213,8 +213,8 @@ impl Cache {
         }
     }
 
-    /// Lets a page of aborted transactions be cached outside the budget. If all places are taken, it evicts a page that
-    /// a reader has used already. Returns false if every page is still waiting for its first use.
+    /// Admits a page of a transaction index to the cache outside the memory budget. If there are [`SPARE_PAGES`] such
+    /// pages already, it evicts one that a reader has used. Returns false if all still wait for their first use.
     pub(super) fn admit_spare_page(&mut self, page: RangeKey) -> bool {
         self.spare_pages.retain(|key| self.ranges.contains_key(key));
         if self.spare_pages.len() >= SPARE_PAGES {
@@ -301,6 +301,6 @@ pub(super) const IDLE: Duration = Duration::from_secs(5);
 /// After this time a reader loses its ranges in any case. Longer than the usual interval of a metrics scrape,
 /// which reads one batch header for each lagging group.
 const UNUSED_MAX: Duration = Duration::from_secs(90);
-/// With the default memory, these pages take up to 4 MiB.
+/// How many pages may be cached outside the memory budget. With the default budget, they take up to 4 MiB.
 const SPARE_PAGES: usize = 16;
 const FAILURE_KEPT: Duration = Duration::from_millis(500);

@@ -32,7 +32,7 @@ pub(super) struct Layout {
     marks: Vec<(u32, u32)>,
     times: TimeIndex,
     sidecar: Option<Sidecar>,
-    /// The aborted transactions, unless they are so many that they have pages.
+    /// The index of aborted transactions. It is empty if the index is so long that it is read in pages.
     pub(super) txns: TxnIndex,
     pub(super) txn_pages: Vec<TxnPage>,
     /// Where the oldest transaction began that is open at the segment's end: `i64::MAX` if there
@@ -113,7 +113,7 @@ impl Layout {
             + size_of_val::<[AbortedTxn]>(self.txns.entries())
     }
 
-    /// The page of aborted transactions that a cached range stands for, if it has no records.
+    /// The page of the transaction index that is cached at `range`. `None` for a range of records.
     pub(super) fn txn_page(&self, range: &Range<u64>) -> Option<&TxnPage> {
         let at = self.txn_pages.binary_search_by_key(&range.start, |page| page.cached().start);
         self.txn_pages.get(at.ok()?)

@@ -49,7 +49,7 @@ pub(crate) struct Reader {
     quota: RefCell<Option<Quota>>,
     /// Orders the downloads that wait for the quota.
     quota_turn: FifoLock,
-    /// Held while an `.indexes` object is downloaded that is far larger than its reservation.
+    /// Allows only one download at a time of an `.indexes` object that is far larger than its reserved memory.
     large_turn: FifoLock,
 }
 

@@ -1,7 +1,8 @@
 //! Reads a long index of aborted transactions page by page.
 //!
-//! Such an index may take more memory than all layouts together have. So its layout keeps only a summary of each page,
-//! and a search downloads the pages that it needs into the cache of ranges, at positions beyond any segment's.
+//! Such an index may be larger than the memory limit for all layouts. So the segment's layout keeps only a summary of
+//! each page, and a search downloads the pages that it needs. They share the cache with the ranges of records, at byte
+//! positions that no segment can reach.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use crate::ids::Offset;
 use crate::producer::txn_index::{ENTRY_BYTES, TxnIndex};
 use crate::tier::Purpose;
 
-/// The summary of consecutive entries.
+/// The summary of one page, which is a run of consecutive entries of the index.
 pub(super) struct TxnPage {
-    /// Where the `.indexes` object has them.
+    /// The page's byte range in the `.indexes` object.
     stored: Range<u64>,
-    /// Taken when the whole object was checked.
+    /// The page's checksum, computed when the whole object was downloaded and verified.
     pub(super) crc: u32,
-    /// The lowest first offset, the last marker, and the highest last stable offset.
+    /// This and the next two fields bound the page's entries: the lowest first offset of a transaction, the offset of
+    /// the last abort marker, and the highest last stable offset.
     first: i64,
     last: i64,
     last_stable: i64,
@@ -51,7 +53,7 @@ impl TxnPage {
         pages.collect()
     }
 
-    /// The page's place in the cache.
+    /// The byte range under which the page is cached.
     pub(super) fn cached(&self) -> Range<u64> {
         CACHED_FROM + self.stored.start..CACHED_FROM + self.stored.end
     }
@@ -68,7 +70,7 @@ impl Lookup<'_> {
     ) -> Result<bool, Miss> {
         let (from, pages) = (Offset(search.offset), &layout.txn_pages);
         let first = pages.partition_point(|page| page.last < from.0);
-        // The reader has left these behind.
+        // The reader is past these pages, so the cache may evict them.
         for page in pages[..first].iter().rev().map(TxnPage::cached) {
             if self.cache.range_at(key, page.start).is_none_or(|(_, it)| it.is_passed) {
                 break;
@@ -100,7 +102,7 @@ impl Lookup<'_> {
     ) -> Result<Slice, Miss> {
         let range = page.cached();
         if let Some((_, cached)) = self.cache.range_at(key, range.start) {
-            // A page that is still on its way must not count as used, or it could lose its place.
+            // A page that is still being downloaded must not count as used, or another page could evict it.
             if matches!(cached.load, Load::Running(_)) {
                 cached.used = self.now;
             } else {
@@ -112,8 +114,9 @@ impl Lookup<'_> {
         let job = RangeJob { segment: key, layout, kept: range.clone(), range, stored };
         let mut memory = self.tier.try_reserve(&mut self.cache, job.memory_bytes());
         if memory.is_none() {
-            // Readers cannot pass their ranges without pages, so a page must not wait for the memory of those. If it
-            // evicted them instead, the readers of one partition would do that to each other for ever.
+            // Readers release their cached records only once they have the pages for them, so a page that waited for
+            // that memory would deadlock. Nor may it evict those records, because the readers of one partition would
+            // then evict each other's for ever. So the page is cached outside the budget.
             if !self.cache.admit_spare_page((key, job.kept.start)) {
                 return Err(Miss::Download(self.tier.keep_swept(&mut self.cache)));
             }
@@ -124,7 +127,7 @@ impl Lookup<'_> {
     }
 }
 
-/// An index of up to so many pages stays in its layout.
+/// An index of at most this many pages is not paged, and stays in memory as a part of the layout.
 const PAGES_KEPT: usize = 3;
-/// A segment has less than 4 GiB.
+/// The position from which pages are cached. A segment is smaller than 4 GiB, so its records never get there.
 const CACHED_FROM: u64 = 1 << 40;
