@@ -102,12 +102,13 @@ wire! {
         configs: Vec<MirrorSetting>,
     }
 
-    /// The producer ids that a cluster's first mirror has skipped, so that the cluster never issues them.
+    /// The producer ids that a cluster skipped when its first mirror was created, and therefore never issues.
     struct SkippedProducerIds {
         start: i64,
         /// Exclusive.
         end: i64,
-        /// The only cluster that it has ever copied. Its logs may have that cluster's ids in the range.
+        /// The id of the only cluster that this one has ever copied. Any producer id in the range that appears in this
+        /// cluster's logs comes from there.
         peer: String,
     }
 

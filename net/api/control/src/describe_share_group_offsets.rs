@@ -144,7 +144,8 @@ async fn read_states(cx: &Cx, image: &Image, group: &str, topics: &[Topic<'_>]) 
         .collect()
 }
 
-/// The state as the partition's leader will load it, if a mirror has set aside records that the group has finished.
+/// Lowers the start offset if a mirror has set aside records that the group had already finished. The partition's
+/// leader does the same when it loads the state.
 fn within_cut(image: &Image, at: TopicPartition, state: StoredShareState) -> StoredShareState {
     let is_of_leader = state.leader_epoch > 0 || state.is_moved;
     let cut = image.mirror_cut(TopicId(at.topic), PartitionId(at.partition));

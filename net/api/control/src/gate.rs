@@ -84,7 +84,8 @@ async fn metadata_state(cx: &Cx) -> AclState {
     state
 }
 
-/// The connection's user, if an added controller listener has admitted it only because it may be a node's.
+/// The connection's PLAIN user, if an added controller listener has admitted it only because another node might log in
+/// as that user. It may just as well be a client.
 fn possible_client(cx: &Cx) -> Option<String> {
     let identity = cx.conn.identity.borrow();
     let (user, session) = (&identity.principal.name, identity.login.as_ref()?.session?);
@@ -92,8 +93,8 @@ fn possible_client(cx: &Cx) -> Option<String> {
     (is_plain && cx.core.node.config.may_be_client(&cx.listener().name, user)).then(|| user.clone())
 }
 
-/// Denies a user as whom no node logs in, whatever the ACLs allow. Each request is checked, because the
-/// connection may be older than the last node's upgrade.
+/// Denies the request, whatever the ACLs allow, if no registered node logs in as `user`. The check runs for each
+/// request and not at the login, because it takes effect only once every node is upgraded and names its user.
 async fn check_is_registered(cx: &Cx, user: &str) -> Result<(), ErrorCode> {
     let code = match metadata_state(cx).await {
         AclState::Loaded if may_be_node(&cx.image(), user) => return Ok(()),

@@ -169,7 +169,8 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     Ok(lifetime.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// Counts a long list of groups in its budget. Nodes are super users, so clients cannot crowd them out.
+/// Charges a long list of groups to the budget `token_groups`, and fails the login if there is no room. Super users may
+/// exceed the budget, so that clients cannot lock out the nodes.
 fn share_groups(
     cx: &Cx,
     known: &Authenticated,

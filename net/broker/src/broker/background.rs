@@ -211,7 +211,8 @@ async fn dirtiest(
     let (mut uncompacted, mut pace) = (SortedMap::new(), core.rt.pace());
     let is_held = core.retention_hold_ms().is_some();
     for (key, partition) in candidates {
-        // The coordinators need only the last record of each key, and would load ever more slowly.
+        // Internal topics are compacted even during a hold on retention. Their coordinators need only the last record
+        // of each key, and would otherwise take ever longer to load.
         let waits = failed.contains(key) || is_held && !is_internal(partition.topic());
         if waits || !partition.config().cleanup_policy.compact {
             drop(partition);

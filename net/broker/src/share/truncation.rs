@@ -40,7 +40,8 @@ impl Owner {
             let log = self.log().map_err(Failure::bare)?;
             (log.topic().to_owned(), self.lost_from(&log, epoch, reached).map_err(Failure::bare)?)
         };
-        // In a mirror's copy the epochs' ends do not show what was set aside.
+        // In a mirrored topic, the end offsets of the leader epochs do not show which records were set aside. The
+        // metadata has that offset.
         let cut = self.core.with_image(|it| it.mirror_cut(self.key.topic, self.key.partition));
         let cut = cut.zip(epoch).and_then(|(cut, epoch)| cut.end_of(epoch));
         let cut = cut.map(|it| it.0).filter(|it| *it < reached);

@@ -15,14 +15,14 @@ pub enum AclState {
     Loaded,
 }
 
-/// How much of the cluster's past a starting node's metadata log has.
+/// How complete a starting node's own metadata log is, and therefore whether it may lack old ACLs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OwnLog {
-    /// It lacks at most what was written while the node was away.
+    /// The log lacks at most the records that were written while the node was down.
     #[default]
     Kept,
-    /// It was empty and has not caught up yet. Either the cluster is new, or the disk was wiped.
+    /// The log was empty and has not caught up yet. Either the cluster is new, or the disk was wiped.
     Empty,
-    /// It was damaged or missing, and has not caught up yet.
+    /// The log was damaged or missing, and has not caught up yet.
     Lost,
 }

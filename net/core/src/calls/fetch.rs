@@ -20,7 +20,7 @@ pub struct FetchCall {
     pub rack: Option<Arc<str>>,
     /// Whether a follower may serve the fetch.
     pub from_followers: bool,
-    /// Whether another node repairs its replica by this fetch.
+    /// Whether another node sends this Fetch to repair its replica.
     pub is_repair: bool,
     pub step: FetchStep,
 }
@@ -117,7 +117,7 @@ pub struct PartitionRead {
     /// The preferred read replica: nearer to the consumer, and has the fetch offset.
     pub preferred_read_replica: Option<BrokerId>,
     pub source: Source,
-    /// Only for a follower that lags behind in a compacted log, or a repair of one. It is boxed because it is rare.
+    /// Set only if a lagging follower or a repair fetches from a compacted log. It is boxed because that is rare.
     pub compacted: Option<Box<CompactionReport>>,
 }
 

@@ -19,7 +19,8 @@ pub struct Login {
     pub session: Option<Session>,
     /// The client sends raw SASL messages without a request header, as after SaslHandshake v0.
     pub is_bare: bool,
-    /// Keeps the session's groups in their budget, if they are many. It is only held, and its type is of a higher layer.
+    /// Keeps a long list of the session's groups charged to its budget until the login is dropped. Nothing reads it,
+    /// and its type is erased because it belongs to a higher layer.
     pub shared_groups: Option<Arc<dyn Debug + Send + Sync>>,
 }
 

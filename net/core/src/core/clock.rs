@@ -55,8 +55,8 @@ impl Core {
         self.node.checks.clock.expiry_ms(&self.rt)
     }
 
-    /// For how much longer nothing may be deleted by a config, because a recovery of the quorum may have lost a
-    /// change of it. `None` if there is no such hold.
+    /// How much longer retention and compaction are on hold, or `None` if they are not. A recovery of the quorum may
+    /// have lost a config change, and the outdated config could delete records that should be kept.
     pub fn retention_hold_ms(&self) -> Option<i64> {
         let until_ms = self.config().odradek_retention_hold_until_ms;
         (until_ms > 0).then(|| until_ms.saturating_sub(self.expiry_ms())).filter(|it| *it > 0)

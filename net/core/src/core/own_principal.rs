@@ -1,4 +1,4 @@
-//! The user as which a controller logs in at other controllers.
+//! Finds the principal that this node has when it logs in at other controllers.
 
 use config::logins::MechanismKind;
 use security::oauth::openid::Stated;

@@ -10,18 +10,18 @@ use security::oauth::Groups;
 
 use super::budgets::{Pool, Usage};
 
-/// The long lists that connections hold; all cores share it.
+/// The long lists of groups that the node's connections hold. All cores share this registry.
 #[derive(Debug)]
 pub struct TokenGroups {
     pool: Arc<Pool>,
-    /// By their fingerprints. Only a login or the end of a list takes the lock.
+    /// The lists by their fingerprints. The lock is taken only for a login, and when a list is dropped.
     lists: Mutex<SortedMap<u64, Weak<SharedGroups>>>,
     /// Whether a list has found no room since the last [`Self::tick`].
     was_full: AtomicBool,
     full_for: Mutex<Duration>,
 }
 
-/// A list that counts in the budget until its last connection lets go of it.
+/// A list that counts in the budget until the last connection that uses it drops it.
 #[derive(Debug)]
 pub struct SharedGroups {
     pub groups: Groups,
@@ -35,15 +35,15 @@ impl TokenGroups {
         Self { pool, lists, was_full, full_for }
     }
 
-    /// The shared list that equals `groups`. `None` if it is new and the budget has no room for it,
-    /// unless it `may_overdraw`.
+    /// Returns the shared list that equals `groups`, and creates it if necessary. Returns `None` if the budget has no
+    /// room for a new list, unless `may_overdraw` is set.
     pub fn share(
         self: &Arc<Self>,
         groups: &Groups,
         may_overdraw: bool,
     ) -> Option<Arc<SharedGroups>> {
         let lists = || self.lists.lock().unwrap_or_else(PoisonError::into_inner);
-        // Dropping a list takes the lock too, so it is not held beyond this line.
+        // Dropping a list takes the lock too, so the guard must be released before `known` can be dropped.
         let known = lists().get(&groups.fingerprint()).and_then(Weak::upgrade);
         if let Some(known) = known.filter(|it| it.groups == *groups) {
             return Some(known);
@@ -75,7 +75,7 @@ impl Drop for SharedGroups {
         self.owner.pool.give_back(self.bytes);
         let mut lists = self.owner.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let key = self.groups.fingerprint();
-        // Another core may have put a newer list there.
+        // Another core may have inserted a new list with the same fingerprint, which must stay.
         if lists.get(&key).is_some_and(|it| it.strong_count() == 0) {
             lists.remove(&key);
         }
@@ -91,7 +91,7 @@ fn bytes_of(names: &[String]) -> usize {
     names.iter().map(|name| NAME_BYTES + name.len()).sum()
 }
 
-/// About 70 short names.
+/// A list up to this size, about 70 short names, is not charged to the budget.
 const OWN_BYTES_MAX: usize = 4 << 10;
 /// What a name takes beside its text: the `String`, and the allocator's header and padding.
 const NAME_BYTES: usize = size_of::<String>() + 24;

@@ -118,7 +118,8 @@ impl StartingNode<'_> {
         Ok((0..CURRENT_MS).contains(&facts.quorum.leader_silent_ms))
     }
 
-    /// Reports this node's `side` to the leader of `quorum`, if that lacks this node's committed batch `own`.
+    /// Reports a conflict to the leader of `quorum` if that leader lacks `own`, a batch that this node has committed.
+    /// `side` describes this node's history.
     async fn meet(
         &self,
         quorum: &QuorumFacts,

@@ -1,8 +1,9 @@
 //! Replaces a leader that accepts no new connections.
 //!
-//! The voters' old connections would keep its majority, while it fences every broker that needs a new one. A voter
-//! has no other reason to connect, so it checks the leader only while some node requests the metadata from it.
-//! Such a request shows that the node gets no response from the leader. The request alone unseats nobody.
+//! Such a leader would keep its majority through the voters' existing connections, while it fences every broker that
+//! needs a new connection. A voter has no reason of its own to connect again. So it checks the leader only while
+//! another node fetches the metadata from the voter, which shows that this node gets no response from the leader. The
+//! Fetch alone never replaces a leader: the voter's own attempt to connect must fail too.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -29,8 +30,8 @@ pub(super) struct LeaderCheck {
 }
 
 impl MetadataReplica {
-    /// Asks the other voters for the metadata after a moment, so that they check the leader. Run it beside a
-    /// heartbeat, which usually ends before that.
+    /// After a short delay, sends a Fetch to the other voters, which makes them check the leader. Run it concurrently
+    /// with a heartbeat, which usually completes before the delay is over.
     pub(crate) async fn prompt_voters(&self) {
         let core = &self.core;
         core.rt.sleep(PROMPT_AFTER).await;
@@ -51,7 +52,7 @@ impl MetadataReplica {
         }
     }
 
-    /// Notes that a node has requested the metadata from this one, although another leads.
+    /// Notes that a node has sent a Fetch to this one although it is not the leader, and starts to check the leader.
     pub(super) fn note_request(self: &Rc<Self>) {
         let Some(leader) = self.leader().filter(|it| *it != self.core.node.id) else { return };
         let last_request = &self.follower_state.leader_check.last_request;
@@ -89,8 +90,8 @@ impl MetadataReplica {
         closed.set(None);
     }
 
-    /// Whether this voter cannot connect to the leader, but to enough other voters to elect another. A fault that
-    /// hits all connections, such as a failed name service, must not end a leadership that nobody could take over.
+    /// Whether this voter cannot connect to the leader, but can connect to enough voters to elect another one. A fault
+    /// that hits all connections, such as a DNS outage, must not remove a leader that no voter could replace.
     async fn is_closed(&self, leader: BrokerId) -> bool {
         let timeout = millis(self.core.node.config.controller_quorum_request_timeout_ms);
         let accepts = async |id: BrokerId| match self.peer(id) {
@@ -106,9 +107,9 @@ impl MetadataReplica {
     }
 }
 
-/// With the check and the leader's own timeout after it, this is still less than a broker's session.
+/// This delay, the voters' check and the leader's own timeout together are shorter than a broker's session timeout.
 const PROMPT_AFTER: Duration = Duration::from_millis(500);
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than a starting broker takes to come back to the same voter.
+/// How long a voter keeps checking after a request. A starting broker tries the same voter again within this time.
 const REQUEST_KEPT: Duration = Duration::from_secs(15);

@@ -4,11 +4,11 @@
 //! runs. Both log the conflict, and show it in `odradek status`. Offsets and epochs do not prove which history the
 //! operator wants, so usually neither stops the other.
 //!
-//! There is one exception. The only voter [stops](super::history) when a majority of another history calls it. If it
-//! has gained voters of its own before that, its cluster fences all its brokers instead, for as long as that majority
-//! reports the conflict. The leader's own log must prove that it is such a cluster: its first record after the other
-//! history's last one is the start of an only voter. So the nodes that are left of such a cluster never stop the
-//! real one, which had several voters then.
+//! There is one exception. A node that is the only voter of its quorum [stops](super::history) when a majority of the
+//! voters of another history contacts it. If it has added voters before that happens, its cluster instead fences all
+//! its brokers, for as long as that majority reports the conflict. The leader's own log must prove that its history
+//! began in this way: its first record after the other history's last one must be the election of a single voter. The
+//! real cluster had several voters at that time, so leftover nodes of the stale cluster can never stop it.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -31,7 +31,8 @@ use super::{MetadataReplica, monotonic};
 #[derive(Default)]
 pub(super) struct Conflicts(RefCell<SortedMap<i32, (HistoryConflict, Duration)>>);
 
-/// What a node reports about its history, whose metadata is committed up to `end`, in the batch `last`.
+/// Describes this node's side of a conflict. Its metadata is committed up to `end`, and `last` is its
+/// last committed batch.
 pub(crate) fn own_side(
     node: BrokerId,
     (end, last): (Offset, Option<&BatchHeader>),
@@ -48,8 +49,8 @@ pub(crate) fn own_side(
     }
 }
 
-/// Reports to the leader that this node has other metadata. The conflict lacks the leader's offset if that is
-/// Kafka's or an older node, or does not respond.
+/// Reports to the leader that this node has other metadata. The returned conflict lacks the leader's offset if the
+/// leader runs Apache Kafka or an older release, or does not respond.
 pub(crate) async fn report(
     peers: &Peers,
     (leader, peer): (BrokerId, &Peer),
@@ -82,7 +83,7 @@ impl MetadataReplica {
         // After a recovery, the operator has chosen this history.
         let is_chosen = ElectionState::recoveries(self.epoch().0)
             > ElectionState::recoveries(reported.node_epoch);
-        // No single node's word stops a cluster.
+        // A history with one voter does not count, because the report of a single node must not stop a cluster.
         let may_count = !is_chosen && reported.node_voters > 1;
         if !may_count || self.began_alone_after(reported.node_ms).await != Some(true) {
             reported.node_voters = 0;
@@ -104,8 +105,8 @@ impl MetadataReplica {
         }
     }
 
-    /// Whether the first record of this log after a time is the election of an only voter. `None` if there is no
-    /// such record, or it cannot be read.
+    /// Whether the first record of this log after `time_ms` is the election of a leader in a quorum of one voter.
+    /// `None` if there is no record after that time, or it cannot be read.
     async fn began_alone_after(&self, time_ms: i64) -> Option<bool> {
         let (log, up_to) = (self.log.partition(), ReadBound::LogEnd);
         let query = OffsetQuery::AtTime(time_ms.saturating_add(1));

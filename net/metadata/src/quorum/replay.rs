@@ -85,7 +85,7 @@ impl ReplayedMetadata {
         self.quorum.election.is_none() && self.end() == Offset::ZERO
     }
 
-    /// Whether the log may lack ACLs of any age.
+    /// How complete this node's metadata log is. An empty or lost log may lack even old ACLs.
     pub(super) fn own_log(&self) -> OwnLog {
         match self.quorum.loss {
             Some(Loss::Log) => OwnLog::Lost,

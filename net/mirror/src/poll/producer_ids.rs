@@ -1,5 +1,6 @@
-//! Reports which producer ids an Odradek source has skipped. This cluster's producers with such ids are not
-//! forgotten when it takes over, so a batch that they repeat is recognized.
+//! Reports to the controller which producer ids an Odradek source has skipped. The source never issues those, so in a
+//! copy they belong to this cluster's own producers. This cluster keeps their producer state when it takes over the
+//! writes, and so still recognizes a retried batch as a duplicate.
 
 use replication::mirror::Mirror;
 use replication::mirror::poll::problems::Findings;
@@ -12,16 +13,17 @@ use super::Poller;
 use super::listing::{Listing, check};
 use crate::source::{Source, SourceError};
 
-/// What one poller has learnt about the request.
+/// What a poller remembers about its requests for the source's skipped ids.
 #[derive(Default)]
 pub(super) struct ProducerIds {
-    /// The source would log each further denial.
+    /// Whether the source has denied the request. It is not sent again, because the source would log each denial.
     is_denied: bool,
 }
 
 impl ProducerIds {
-    /// Any failure withdraws the ids, because the source may have copied a third cluster since. Returns whether
-    /// the controller has what can be known, which a switch waits for.
+    /// Reads the skipped ids, and reports a change to the controller. After any failure it reports an empty range,
+    /// because the source may have copied a third cluster since the last poll. Returns false if the source was
+    /// unreachable or the report failed, so that a switch waits for another poll.
     pub(super) async fn poll(
         &mut self,
         poller: &Poller,
@@ -50,7 +52,7 @@ impl ProducerIds {
     }
 }
 
-/// Fails without a request if the source is another product.
+/// Requests the skipped ids. If the source is not Odradek, this fails without sending a request.
 async fn read(source: &Source) -> Result<Option<SkippedProducerIds>, SourceError> {
     let frame = source.call(None, &DescribeFactsRequest::default()).await?;
     let response: DescribeFactsResponse = frame.read()?;

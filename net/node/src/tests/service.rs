@@ -28,7 +28,7 @@ const RECONNECTING: &[&str] =
 /// Three brokers, which usually are the voters too. Only their broker listeners are advertised by name.
 struct Three {
     world: World,
-    /// Nodes 1 to 3, after a machine on which nothing listens, and before those for dedicated controllers.
+    /// The machines by node id. Nothing listens on machine 0, and any dedicated controllers follow brokers 1 to 3.
     machines: Vec<NodeId>,
     handles: [Option<Handle>; 7],
     voters: [i32; 3],

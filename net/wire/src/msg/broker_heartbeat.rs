@@ -50,7 +50,7 @@ wire! {
         /// The log's state: 0 intact, 1 crashed, 2 truncated by recovery, 3 an old copy, 4 lost
         /// records.
         integrity: i8,
-        /// Whether the log is a copy of a compacted log that lacks the keys which it has not reached.
+        /// Whether the replica has not finished copying a compacted log, and may therefore lack some keys.
         is_unfinished_copy: bool [0.., tag 1000, ignorable],
     }
 

@@ -37,8 +37,8 @@ wire! {
         /// One of [`kind`].
         kind: i8,
         offsets: Vec<CopiedOffset>,
-        /// With these and the earlier ones, all its offsets are copied. So those in `drilled_topics` that are still
-        /// from the drill have no counterpart in the source, and are deleted.
+        /// Whether this request and earlier ones together have all of the group's offsets. If so, an offset in
+        /// `drilled_topics` that still dates from the drill has no counterpart in the source, and is deleted.
         is_whole: bool [0.., tag 0],
     }
 

@@ -189,7 +189,7 @@ wire! {
         has_lost_all_schemas: bool [0.., tag 16],
         /// Sorted by name.
         mirrors: Vec<MirrorFacts> [0.., tag 17],
-        /// It comes with any sections, unless a third cluster's producers may have written to this one.
+        /// Sent whichever sections are requested. Null if the logs may have producers of a third cluster.
         skipped_producer_ids: Option<SkippedProducerIds> [0.., tag 30] = None,
     }
 
@@ -493,7 +493,7 @@ wire! {
         leader_end: i64,
         node: i32,
         node_end: i64,
-        /// The number of voters in the node's history, if it is one of them.
+        /// The number of voters in the node's history, or 0 if the node is not one of them.
         node_voters: i32 [0.., tag 0],
         /// The epoch of the node's last committed batch.
         node_epoch: i32 [0.., tag 1],

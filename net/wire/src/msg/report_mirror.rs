@@ -26,7 +26,8 @@ wire! {
         empty_schemas: Uuid [0.., tag 0],
         /// One of [`schemas_step`].
         schemas_step: i8 [0.., tag 1],
-        /// Null if they have not changed. An empty range says that they are not known any more.
+        /// The producer ids that the source has skipped; null if they have not changed. An empty range means that
+        /// they are no longer known.
         skipped_producer_ids: Option<SkippedProducerIds> [0.., tag 2] = None,
     }
 

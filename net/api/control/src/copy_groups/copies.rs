@@ -119,7 +119,8 @@ impl Copying<'_> {
         let mut changes = Vec::new();
         for (new, old) in self.checked(offsets)?.into_iter().zip(states) {
             let old = old?;
-            // A leader here may have stored acknowledgements above the start offset, as in a drill.
+            // If a leader here has written the state, as in a drill, it may have acknowledgements above the start
+            // offset. So that state is reset even if the start offset is the same.
             if new.offset != old.start_offset || old.leader_epoch > 0 {
                 changes.push((new.topic.to_string(), new.partition, new.offset));
             }

@@ -142,7 +142,8 @@ async fn read_from_disk(core: &ApiCore, reads: Vec<DiskRead>, found: &mut Fetche
                 return None;
             }
             let read = partition.read_ready(spec).await;
-            // What a replica was told of compaction must hold for the records that it gets.
+            // A replica's read is discarded if the leader epoch or the state of compaction has changed meanwhile,
+            // because the response's report on compaction must match its records.
             let is_replica = *is_told || spec.up_to == ReadBound::LogEnd;
             (!is_replica || state(&partition) == *before).then_some(read)
         },

@@ -61,7 +61,7 @@ pub(super) struct Plan {
     pub(super) rack: Option<Arc<str>>,
     /// Whether this broker may serve the fetch as a follower.
     pub(super) from_followers: bool,
-    /// Whether another node repairs its replica by this fetch.
+    /// Whether another node sends this Fetch to repair its replica.
     is_repair: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,

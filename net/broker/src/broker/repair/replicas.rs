@@ -198,7 +198,7 @@ impl<'a> Replicas<'a> {
             max_bytes,
             topics: vec![topic].into(),
             to_log_end: uncommitted,
-            // A comparison of leader epochs needs no tombstones.
+            // A Fetch that only compares leader epochs need not make the other replica keep its tombstones.
             is_repair: self.partition.needs_repair(),
             ..FetchRequest::default()
         };

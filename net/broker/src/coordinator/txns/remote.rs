@@ -43,7 +43,8 @@ pub(super) async fn write_markers(
     let peers = &core.broker.peers.markers;
     let broker = BrokerId(request.broker);
     let Some(frame) = send_request(core, peers, broker, &message, MARKERS_MAX).await else {
-        // The controller replaces a coordinator only if the probe fails too, whose old connection may still work.
+        // The controller replaces this coordinator only if the probe of that broker fails too. The probe's old
+        // connection may still work, so this note makes it open a new one.
         if peers.failed_to_open(&core.broker.peers.broker_endpoint(broker)?).is_some() {
             core.node.checks.probes.reaches.note_connecting(broker);
         }

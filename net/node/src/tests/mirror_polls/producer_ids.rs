@@ -38,7 +38,8 @@ impl Sites {
 
 #[test]
 fn a_producer_is_forgotten_only_if_both_clusters_have_issued_its_id() {
-    // The second end has the record that clears the producers, and the batch of the other producer.
+    // In the second case the log is two records longer: it has the record that resets the producer state, and the
+    // batch, which is no longer taken for a duplicate.
     for (issuers, end) in [(&[SOURCE][..], 2), (&[SOURCE, COPY[0]][..], 4)] {
         let sites = Sites::start(12, &[], &[]);
         for node in issuers {
