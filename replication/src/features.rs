@@ -123,8 +123,8 @@ pub const SERVES_REGISTRY: &str = "odradek.registry";
 /// `key=value;…`.
 pub const DEFAULTS_PREFIX: &str = "odradek.defaults:";
 
-/// The beginning of a name like [`SERVES_ALL_GROUPS`], of a node that logs in at controllers with SASL. It goes on
-/// with the node's user if the mechanism is PLAIN.
+/// The prefix of a feature name that a node lists, like [`SERVES_ALL_GROUPS`], if it logs in at controllers with SASL.
+/// The node's user follows the prefix if the mechanism is PLAIN.
 pub const PLAIN_USER_PREFIX: &str = "odradek.plain.user:";
 
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.

@@ -7,10 +7,10 @@
 //! No single broker's word unseats a leader. A follower's report needs that of a second broker, or the
 //! leader's own request to shrink the ISR.
 //!
-//! A transaction coordinator must also reach every broker, to send it markers. One that reports that it does not
-//! hands over to a replica that reaches more. Markers are not sent through a third broker instead: one that was
-//! stuck on the direct way could arrive later, and end the producer's next transaction. A new coordinator has a
-//! higher epoch, so partitions reject such a marker.
+//! A transaction coordinator must also reach every broker, to send it markers. If it reports that it cannot, it hands
+//! over to a replica that reaches more brokers. Relaying the markers through a third broker would be unsafe: a marker
+//! that was delayed on the direct connection could arrive later, and end the producer's next transaction. A new
+//! coordinator has a higher coordinator epoch, so partitions reject such a late marker.
 
 use std::cmp::Reverse;
 
@@ -72,8 +72,8 @@ impl Controller {
         self.decide(records, counts).divisible()
     }
 
-    /// A member of the ISR that reaches more brokers than the leader. Enough others must reach it, so that it
-    /// accepts writes and no handover is undone.
+    /// A member of the ISR that reaches more brokers than the leader does. Enough other members must reach it too, so
+    /// that it can accept writes, and does not have to hand the leadership over again.
     fn better_coordinator(
         &self,
         topic: &Topic,

@@ -16,10 +16,11 @@ pub fn listed_user(config: &Config) -> Option<(String, LevelRange)> {
     Some((format!("{PLAIN_USER_PREFIX}{user}"), LevelRange { min: 0, max: 0 }))
 }
 
-/// Whether a registered node logs in as `user`, or does not say as whom. An image without nodes proves nothing.
+/// Whether `user` may be a node's user. That is so if a registered node logs in as it, if some node does not name its
+/// user, or if no node is registered yet.
 #[must_use]
 pub fn may_be_node(image: &Image, user: &str) -> bool {
-    // Below `metadata.version` 33 the registration of a removed controller cannot be deleted.
+    // Removed controllers are skipped, because below `metadata.version` 33 their registrations cannot be deleted.
     let controllers = image.controllers().iter().filter(|it| !leave::is_gone(image, it.id));
     let brokers = image.brokers().iter().map(|it| &it.features);
     let mut nodes = brokers.chain(controllers.map(|it| &it.features)).peekable();

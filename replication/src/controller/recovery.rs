@@ -41,7 +41,7 @@ pub struct LogEnd {
     pub end: Option<Offset>,
     /// What the broker knows about lost records in this log.
     pub integrity: Integrity,
-    /// Whether the log is a copy of a compacted log that lacks the keys which it has not reached.
+    /// Whether the replica has not finished copying a compacted log, and may therefore lack some keys.
     pub is_unfinished_copy: bool,
 }
 
@@ -261,8 +261,9 @@ impl Controller {
     ) -> Option<BrokerId> {
         let (mut logs, candidates) = (self.logs(key, partition), candidates(partition));
         let best = self.most_complete(partition, &logs)?;
-        // An older log has every key that existed at its end, whereas an unfinished copy can lack any. A candidate
-        // was in sync, so it has lost at most its last records.
+        // An older log is preferred to an unfinished copy: it has every key that existed at its end, whereas
+        // the copy can lack any key. The candidates are exempt, because they were in the ISR and lack at
+        // most their last records.
         let is_partial = |(id, log): &Log| log.is_unfinished_copy && !candidates.contains(id);
         logs.retain(|it @ (id, log)| {
             !is_partial(it)

@@ -186,10 +186,11 @@ fn config_record(of: &ConfigResource, name: String, value: Option<String>) -> Me
         .into()
 }
 
-/// The time until which brokers delete nothing by a config, whose last change a recovery may have lost. It is an
-/// ordinary config of all brokers, so that an operator can end or extend the hold.
+/// The config with the time until which retention and compaction are on hold, because a recovery may have lost a change
+/// to their configs. It is an ordinary cluster-wide broker config, so that an operator can end or extend the hold.
 pub const RETENTION_HOLD: &str = "odradek.retention.hold.until.ms";
-/// The disks fill up meanwhile, so this is no longer than the default grace period of a deleted topic.
+/// The length of the hold. Disks fill up during it, so it is no longer than the default grace
+/// period of a deleted topic.
 const HOLD_MS: i64 = 86_400_000;
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The key of a deletion, before the topic's id.

@@ -104,7 +104,7 @@ impl Image {
         OwnProducerIds { old_end, start, end }
     }
 
-    /// The one cluster from which producers may have come to this one, if there is no other.
+    /// The id of the cluster whose producers' batches this one may have copied. `None` unless there is exactly one.
     pub(crate) fn only_producer_source(&self) -> Option<String> {
         cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))
     }
@@ -235,8 +235,8 @@ pub(crate) fn mirror_record(mirror: &Mirror) -> MetadataRecord {
     record(mirror_key(&mirror.name), Some(text))
 }
 
-/// The record which notes that the producers of a cluster, or of an unknown one, may reach this cluster's logs.
-/// Metadata without the entry never gets it, because its earlier sources are not known.
+/// Returns the record which notes that this cluster may copy batches from the cluster `id`, or from an unknown one. If
+/// the metadata has no such entry yet, none is created, because the earlier sources are not known.
 pub(crate) fn producer_source_record(image: &Image, id: Option<&str>) -> Option<MetadataRecord> {
     let known = value(image, PRODUCER_SOURCES)?;
     let only = format!("{ONLY}{}", cluster_word(id));

@@ -75,8 +75,8 @@ pub struct MirroredTopic {
     pub source_topic_id: TopicId,
     /// The source's cluster id, once it is known.
     pub source_cluster_id: Option<String>,
-    /// When the copy was last stopped and then started again, in Unix milliseconds. It is empty until that start,
-    /// and begins at 0 without a stop. A switch or a failback into the topic clears it.
+    /// The last drill, from the stop of the copy to its next start, in Unix milliseconds. The range is empty until that
+    /// start, and its `start` is 0 if there was no stop. A switch or a failback into the topic clears it.
     pub drill_ms: Range<i64>,
 }
 
@@ -146,7 +146,8 @@ pub struct Cut {
 }
 
 impl Cut {
-    /// The offset from which the records that this cluster's leader had in `epoch` may be set aside.
+    /// The offset from which this cut, or an earlier one, may have set aside records that the log had in the leader
+    /// epoch `epoch`. `None` if `epoch` began with this cut or after it.
     #[must_use]
     pub fn end_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
         let has_missed_one = self.previous.is_some_and(|previous| epoch < previous);

@@ -260,7 +260,8 @@ impl Controller {
             }
         }
         if state != mirror.state {
-            // The source may have copied a third cluster since the last poll.
+            // A mirror that starts to run again discards the source's skipped producer ids, because the source may have
+            // copied a third cluster since the last poll.
             let skipped_by_source =
                 if state == MirrorState::Running { 0..0 } else { mirror.skipped_by_source.clone() };
             plan.records.push(entries::mirror_record(&Mirror {
@@ -312,11 +313,12 @@ fn next_state(action: i8, state: TopicState) -> Option<TopicState> {
     }
 }
 
-/// The time of a topic's drill when it enters the state `next`.
+/// The value of [`MirroredTopic::drill_ms`] after the topic has entered the state `next`.
 fn drill_after(entry: &MirroredTopic, next: Option<TopicState>, now_ms: i64) -> Range<i64> {
     use TopicState::{LogAlignment, Stopped, Stopping};
     match (entry.state, next, entry.drill_ms.start) {
-        // A stop never continues the last drill, because groups may have committed here since that ended.
+        // Each stop begins a new drill instead of extending the last one. Otherwise the offsets that groups have
+        // committed here between the two would count as a drill's.
         (_, Some(Stopping), _) => now_ms..0,
         (Stopped, Some(LogAlignment), began_ms @ 1..) => began_ms..now_ms,
         _ => entry.drill_ms.clone(),

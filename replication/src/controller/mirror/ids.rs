@@ -22,19 +22,21 @@ use crate::image::{Image, directory};
 use crate::mirror::{EPOCH_DISTANCE, MirroredTopic, OwnProducerIds, TopicState, entries};
 
 impl Image {
-    /// The producer ids that this cluster never issues, if it has got producers from one other cluster only.
+    /// The producer ids that this cluster has skipped and never issues. `None` unless its logs have copied batches from
+    /// exactly one other cluster.
     #[must_use]
     pub fn skipped_producer_ids(&self) -> Option<SkippedProducerIds> {
         let peer = self.only_producer_source()?;
-        // Lost metadata may have had other ids, and other mirrors.
+        // A restore or a recovery may have lost metadata about other issued ids, and about other mirrors.
         let is_whole = Restore::of(self).is_none()
             && Note::Recoveries.value(self).is_none_or(|count| count == "0");
         let OwnProducerIds { old_end, start, .. } = self.own_producer_ids();
         is_whole.then_some(SkippedProducerIds { start: old_end, end: start, peer })
     }
 
-    /// The producer ids that stand for this cluster's own producers in the topics of a mirror, although they are
-    /// low. With a third cluster on either side, any low id may be one of its producers.
+    /// The producer ids that the mirror's source has skipped. In the mirror's topics they can only belong to this
+    /// cluster's own producers, so they do not collide with the source's. The range is empty if either cluster has
+    /// copied a third one, whose producers could have any of these ids.
     #[must_use]
     pub fn unshared_producer_ids(&self, mirror: &str) -> Range<i64> {
         let peer = self.skipped_producer_ids().map(|it| it.peer);

@@ -11,8 +11,9 @@
 //! does not count as complete.
 //!
 //! The source's offset always wins. So a group that may have changed here is *doubted*, and is sent again whole.
-//! Where the source's group has no offset, one from a drill is deleted. So after a drill a reading also has the
-//! *bare* groups, which have neither offsets in mirrored topics nor a type to copy.
+//! An offset that was committed here during a drill is deleted if the source's group has none for that
+//! partition. So after a drill a reading also includes the *bare* groups, which have neither offsets in mirrored
+//! topics nor a type to copy.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -34,7 +35,7 @@ pub struct SourceGroup {
 }
 
 impl SourceGroup {
-    /// The default type is the classic one, which a copy need not create.
+    /// Whether there is nothing to copy: the group has no offsets, and has the default type, classic.
     fn is_bare(&self) -> bool {
         *self == Self::default()
     }
@@ -92,7 +93,7 @@ pub struct Reading {
     at: Instant,
     /// Whether every group was read.
     pub is_complete: bool,
-    /// The topics that have had a drill, and whose offsets it reads.
+    /// The topics that have had a drill, and whose offsets this reading includes.
     pub drilled: Vec<TopicId>,
     /// The groups to send, each with whether it differs from its copy.
     due: SortedMap<Rc<str>, (Rc<SourceGroup>, bool)>,
