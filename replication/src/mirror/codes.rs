@@ -125,12 +125,12 @@ impl fmt::Display for MirrorFailure {
                  and can set them aside"
             }
             Self::SourceDeleted => {
-                "the source has deleted the topic; stop it with `odradek mirror stop`, and then \
-                 keep or delete this copy"
+                "the source has deleted the topic; stop it with `odradek mirror stop MIRROR --topic \
+                 TOPIC`, and then keep or delete this copy"
             }
             Self::SourceRecreated => {
                 "the source has deleted the topic and created it again; to copy the new topic, stop \
-                 this one with `odradek mirror stop`, and delete it"
+                 this one with `odradek mirror stop MIRROR --topic TOPIC`, and delete it"
             }
             Self::OldFormat => {
                 "the source has records in message format 0 or 1, which cannot be copied; once they \
@@ -138,11 +138,12 @@ impl fmt::Display for MirrorFailure {
             }
             Self::FallingEpoch => {
                 "a batch of the source has a lower leader epoch than the batch before it; to copy \
-                 the topic again, stop it with `odradek mirror stop`, and delete it"
+                 the topic again, stop it with `odradek mirror stop MIRROR --topic TOPIC`, and \
+                 delete it"
             }
             Self::OverlappingBatch => {
                 "a batch of the source begins before this copy's end and ends after it; to copy the \
-                 topic again, stop it with `odradek mirror stop`, and delete it"
+                 topic again, stop it with `odradek mirror stop MIRROR --topic TOPIC`, and delete it"
             }
         })
     }

@@ -65,7 +65,7 @@ impl Controller {
         let (topic, mirror, state) = (&self.topic(id).name, &entry.mirror, entry.state.name());
         forbidden(format!(
             "The topic {topic} cannot {change}, because it is {state} in the mirror {mirror}. Stop \
-             mirroring it first, with `odradek mirror stop`."
+             mirroring it first, with `odradek mirror stop {mirror} --topic {topic}`."
         ))
     }
 
