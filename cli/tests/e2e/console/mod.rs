@@ -43,18 +43,39 @@ impl Console {
 
     /// The status and the body.
     pub(crate) fn text(&self, path: &str) -> (u16, String) {
+        self.texts(&[path]).remove(0)
+    }
+
+    /// Like [`Self::text`], for one path after the other. They share one curl, whose start costs more than a request.
+    pub(crate) fn texts(&self, paths: &[impl AsRef<str>]) -> Vec<(u16, String)> {
+        const END: &str = "<end of the response>";
+        if paths.is_empty() {
+            return Vec::new();
+        }
         let mut curl = Command::new("curl");
-        curl.args(["--disable", "--silent", "--show-error", "--noproxy", "*"]);
-        curl.args(["--write-out", "%{http_code}"]).args(&self.options);
-        curl.arg(format!("{}{path}", self.url));
-        let mut body = process::run(curl, b"", LIMIT).expect_success();
-        let status = body.split_off(body.len() - 3).parse().expect("a status");
-        (status, body)
+        curl.args(["--disable", "--silent", "--show-error", "--fail-early", "--noproxy", "*"]);
+        curl.args(["--write-out", &format!("%{{http_code}}{END}")]).args(&self.options);
+        curl.args(paths.iter().map(|path| format!("{}{}", self.url, path.as_ref())));
+        let output = process::run(curl, b"", LIMIT).expect_success();
+        let responses = output.split_terminator(END).map(|response| {
+            let (body, status) = response.split_at(response.len() - 3);
+            (status.parse().expect("a status"), body.to_owned())
+        });
+        let responses: Vec<_> = responses.collect();
+        assert_eq!(responses.len(), paths.len(), "{output}");
+        responses
     }
 
     pub(crate) fn get(&self, path: &str) -> (u16, Value) {
-        let (status, body) = self.with(&["--header", "Accept: application/json"]).text(path);
-        (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status}: {body}")))
+        self.get_all(&[path]).remove(0)
+    }
+
+    pub(crate) fn get_all(&self, paths: &[impl AsRef<str>]) -> Vec<(u16, Value)> {
+        let responses = self.with(&["--header", "Accept: application/json"]).texts(paths);
+        let parse = |(status, body): (u16, String)| {
+            (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status}: {body}")))
+        };
+        responses.into_iter().map(parse).collect()
     }
 
     pub(crate) fn post(&self, path: &str, body: &Value) -> (u16, Value) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{AS_ADMIN, COMMON, Console, LIMIT, LOGINS, odradek};
 use crate::support::broker::{self, Broker, free_port};
@@ -74,25 +74,27 @@ pub(super) fn url(route: &str, topic: &str, group: &str) -> String {
 
 /// The routes that name the hidden topic or group, in HTML or in JSON.
 fn revealing(viewer: &Console) -> Vec<&'static str> {
-    let routes = ::console::routes().into_iter().map(|(route, _)| route);
-    let revealing = routes.filter(|route| {
-        let url = url(route, "shop", "billing");
-        let form = url.replace("preview=true", "");
-        let (status, json) = viewer.get(&url);
-        assert!(![401, 429, 500].contains(&status), "{url}: {json}");
-        let all = [json.to_string(), viewer.text(&url).1, viewer.text(&form).1].concat();
+    let routes: Vec<_> = ::console::routes().into_iter().map(|(route, _)| route).collect();
+    let urls: Vec<_> = routes.iter().map(|route| url(route, "shop", "billing")).collect();
+    let forms: Vec<_> = urls.iter().map(|url| url.replace("preview=true", "")).collect();
+    let (objects, pages, forms) =
+        (viewer.get_all(&urls), viewer.texts(&urls), viewer.texts(&forms));
+    let revealing = (0..routes.len()).filter(|&at| {
+        let (status, json) = &objects[at];
+        assert!(![401, 429, 500].contains(status), "{}: {json}", urls[at]);
+        let all = format!("{json}{}{}", pages[at].1, forms[at].1);
         all.contains(HIDDEN_TOPIC) || all.contains(HIDDEN_GROUP)
     });
-    revealing.collect()
+    revealing.map(|at| routes[at]).collect()
 }
 
 /// A viewer who guesses a hidden name gets the response for a name that does not exist.
 fn check_guesses(viewer: &Console) {
+    const ABSENT: &str = "hr-absent";
+    let mut guesses = Vec::new();
     for (route, parameters) in ::console::routes() {
-        let mut guesses = vec![
-            (url(route, "NAME", "billing"), HIDDEN_TOPIC),
-            (url(route, "shop", "NAME"), HIDDEN_GROUP),
-        ];
+        guesses.push((url(route, "NAME", "billing"), HIDDEN_TOPIC));
+        guesses.push((url(route, "shop", "NAME"), HIDDEN_GROUP));
         for (key, hidden) in
             [("topic", HIDDEN_TOPIC), ("from", HIDDEN_TOPIC), ("group", HIDDEN_GROUP)]
         {
@@ -100,14 +102,16 @@ fn check_guesses(viewer: &Console) {
                 guesses.push((format!("{}&{key}=NAME", url(route, "shop", "billing")), hidden));
             }
         }
-        for (url, hidden) in guesses.into_iter().filter(|it| it.0.contains("NAME")) {
-            let [of_hidden, of_absent] = [hidden, "hr-absent"].map(|name| {
-                let (status, json) = viewer.get(&url.replace("NAME", name));
-                let mentions = json.to_string().matches(name).count();
-                (status, mentions, json["error"].to_string().replace(name, "NAME"))
-            });
-            assert_eq!(of_hidden, of_absent, "{url}");
-        }
+    }
+    guesses.retain(|it| it.0.contains("NAME"));
+    let both = |(url, hidden): &(String, &str)| [*hidden, ABSENT].map(|it| url.replace("NAME", it));
+    let responses = viewer.get_all(&guesses.iter().flat_map(both).collect::<Vec<_>>());
+    let outcome = |(status, json): &(u16, Value), name: &str| {
+        let mentions = json.to_string().matches(name).count();
+        (*status, mentions, json["error"].to_string().replace(name, "NAME"))
+    };
+    for ((url, hidden), pair) in guesses.iter().zip(responses.chunks(2)) {
+        assert_eq!(outcome(&pair[0], hidden), outcome(&pair[1], ABSENT), "{url}");
     }
 }
 
@@ -276,8 +280,9 @@ fn a_read_only_console_works_behind_a_proxy() {
 
     let cookie = head.split("set-cookie: ").nth(1).and_then(|it| it.split(';').next());
     let admin = console.with(&["--header", &format!("Cookie: {}", cookie.expect("it is set"))]);
-    for (route, _) in ::console::routes() {
-        let (_, page) = admin.text(&format!("/kafka{}", url(route, "shop", "billing")));
+    let routes = ::console::routes();
+    let urls = routes.iter().map(|(route, _)| format!("/kafka{}", url(route, "shop", "billing")));
+    for ((route, _), (_, page)) in routes.iter().zip(admin.texts(&urls.collect::<Vec<_>>())) {
         assert!(page.contains("/kafka/logout") && !page.contains("no page at this"), "{route}");
         for name in ["href", "src", "action"] {
             let count = |path: &str| page.matches(&format!("{name}=\"{path}")).count();

@@ -1,12 +1,14 @@
 //! Single sign-on and bearer tokens with a real broker, and rights that only a group has. The provider is a
 //! mock on loopback. The console's unit tests let it make mistakes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -123,23 +125,31 @@ fn await_groups(browser: &Console, count: usize) {
 /// Checks that each route gives the viewers the status that it gives `model`, and names the topic only if
 /// it does so for `model`. Returns the number of routes that are served.
 fn walk(model: &Console, viewers: &[&Console]) -> usize {
-    let served = ::console::routes().into_iter().filter(|(route, _)| {
-        let url = url(route, TOPIC, GROUP);
-        let outcome = |viewer: &Console| {
-            let (status, json) = viewer.get(&url);
+    let outcomes = |viewer: &Console, routes: &[&str]| -> Vec<(u16, bool)> {
+        let urls: Vec<_> = routes.iter().map(|route| url(route, TOPIC, GROUP)).collect();
+        let outcome = |(route, (status, json)): (&&str, (u16, Value))| {
             // Only administrators see denials and events, which change during the walk.
             (status, json.to_string().contains(TOPIC) && !["/security", "/events"].contains(route))
         };
-        let mut waiting = viewers.to_vec();
-        eventually(&format!("{url} is the same for all"), LIMIT, || {
-            let expected = outcome(model);
-            let is_served = expected.0 < 500 && expected.0 != 401;
-            // A viewer has to match only once, so a busy node need not answer all of them in one round.
-            waiting.retain(|it| !is_served || outcome(it) != expected);
-            waiting.is_empty().then_some(expected.0 == 200)
-        })
-    });
-    served.count()
+        routes.iter().zip(viewer.get_all(&urls)).map(outcome).collect()
+    };
+    let mut served = BTreeSet::new();
+    for viewer in viewers {
+        let mut open: Vec<_> = ::console::routes().into_iter().map(|(route, _)| route).collect();
+        let deadline = Instant::now() + LIMIT;
+        // A route has to match only once, so a busy node need not serve all of them in one round.
+        while !open.is_empty() {
+            assert!(Instant::now() < deadline, "these routes are not the same for all: {open:?}");
+            let mut pairs = outcomes(model, &open).into_iter().zip(outcomes(viewer, &open));
+            open.retain(|route| {
+                let (expected, actual) = pairs.next().expect("a response for each route");
+                let is_same = expected == actual && expected.0 < 500 && expected.0 != 401;
+                served.extend((is_same && expected.0 == 200).then_some(*route));
+                !is_same
+            });
+        }
+    }
+    served.len()
 }
 
 /// A change's route, its body, and the requests that it writes to the audit log. These are `None` if one

@@ -4,9 +4,10 @@ use std::fs;
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 
-use super::{LIMIT, NO_CONSOLE, at, await_committed, await_json, committed, fails, succeeds};
+use super::{LIMIT, NO_CONSOLE, at, await_committed, await_json, committed, fails, has, succeeds};
 use crate::support::broker::Broker;
 use crate::support::client::{config, create_topic, timeout};
+use crate::support::eventually;
 
 /// A producer whose transaction has written `value` to the first partition of `orders`, and is open.
 fn in_transaction(broker: &Broker, id: &str, value: &str) -> BaseProducer {
@@ -165,7 +166,12 @@ fn a_switch_can_be_undone_or_finished_and_a_drill_is_set_aside() {
 
     let open = in_transaction(&east, "shop", "d");
     let hindered = "mirror switch east --execute --timeout 3 --abort-transactions-after 1h";
-    fails(&west, hindered, &["open transactions: shop", "switch east -b ", "--undo"]);
+    // On a busy machine, the three seconds can end at an earlier step. A repetition goes on from there.
+    eventually("the switch waits for the transaction", LIMIT, || {
+        let output = fails(&west, hindered, &["not finished after 3 s"]);
+        let waits = output.contains("open transactions: shop");
+        waits.then(|| has(hindered, output, &["switch east -b ", "--undo"]))
+    });
     succeeds(&west, "mirror switch east --undo --execute", &["accepts writes again"]);
     open.commit_transaction(timeout()).expect("the switch has left it alone");
     let _abandoned = in_transaction(&east, "shop", "never committed");

@@ -211,5 +211,10 @@ impl Drop for Kafka {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if std::thread::panicking() {
+            let output = self.output();
+            let newest: Vec<_> = output.lines().rev().take(40).collect();
+            println!("--- Kafka's log, newest first\n{}", newest.join("\n"));
+        }
     }
 }

@@ -49,7 +49,8 @@ fn found(dir: &Path) -> Result<(PathBuf, String)> {
     // Write the CA key first. That fails if the file exists, so an existing CA is never overwritten.
     match write(&dir.join(CA_KEY), &key.serialize_pem(), true) {
         Err(error) if is_there(&error) => bail!(
-            "{} has a certificate authority; `odradek secure node` makes certificates for more nodes",
+            "{} has a certificate authority; `odradek secure node` makes certificates for more nodes, \
+             and another cluster needs another directory",
             dir.display()
         ),
         outcome => outcome?,
