@@ -279,7 +279,7 @@ impl Segment {
     }
 
     /// The file, if it is open.
-    pub(super) fn open_file(&self) -> Option<File> {
+    pub(crate) fn open_file(&self) -> Option<File> {
         self.file.borrow().clone()
     }
 

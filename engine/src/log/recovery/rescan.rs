@@ -29,6 +29,10 @@ impl Recovery<'_> {
         let todo: Vec<_> = segments.range(start.base..).map(|(_, s)| Rc::clone(s)).collect();
         let (mut whole, mut tail, mut stored) = (true, Tail::None, Vec::new());
         for (index, segment) in todo.iter().enumerate() {
+            // Nothing else closes the file until the log is open, and there may be more segments than descriptors.
+            if let Some(before) = todo[..index].last() {
+                before.close_file();
+            }
             let first = segment.base == start.base;
             self.successor = todo.get(index + 1).map(|next| next.base);
             self.next_filled = todo[index + 1..].iter().find(|next| next.size() > 0).cloned();

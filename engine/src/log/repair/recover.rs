@@ -146,6 +146,8 @@ pub(in crate::log) async fn relearn_epochs(
         }
         let (cx, len) = (&site.cx, segment.size());
         let reader = RawReader::open(cx, segment, len, Sidecar::default(), None).await?;
+        // The reader has its own handle, so only one of these files is open at a time.
+        segment.close_file();
         let mut walk = Walk::new(reader, EpochCache::default(), 0, segment.base..end);
         loop {
             let header = match walk.next().await? {

@@ -1,9 +1,11 @@
 //! Tests of the cost of many idle partitions, and of how many files they keep open.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use config::TopicConfig;
 
+use super::damaged_markers::{Step, config, written};
 use super::kit::*;
 use super::restart::{on, world};
 use crate::cx::EngineLimits;
@@ -94,6 +96,25 @@ fn no_checkpoint_names_a_partition_that_a_loss_of_power_may_tear() {
             Partition::open_one_of_many(&kit.cx, spec).await.expect("whatever is left of it");
         });
     }
+}
+
+#[test]
+fn a_start_that_reads_many_segments_does_not_keep_their_files_open() {
+    let (world, node, _) = written(&[Step::Large, Step::Roll].repeat(8), true);
+    on(&world, node, async |rt| {
+        rt.remove_file(&Path::new(ROOT).join("odradek-core-0.checkpoint")).await.expect("there");
+        for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
+            if entry.name.to_string_lossy().ends_with(".snapshot") {
+                rt.remove_file(&partition_dir().join(entry.name)).await.expect("there");
+            }
+        }
+        let kit = Kit::start(&rt).await;
+        let partition = kit.open(config()).await.expect("opens");
+        assert_eq!(partition.recovery.rescanned_from, 0);
+        let segments = partition.log.segments.starting_at(0);
+        let open = segments.iter().filter(|it| it.open_file().is_some()).count();
+        assert!(segments.len() > 8 && open <= 2, "{open} of {}", segments.len());
+    });
 }
 
 #[test]
