@@ -164,6 +164,10 @@ impl Repairer<'_> {
         let end =
             self.log.segments.next_base(segment).filter(|_| self.log.segments.contains(segment));
         let end = end.ok_or(LogError::Retry)?;
+        // A swap may be giving this segment's file names to another one. A later swap waits for `_files`.
+        if segment.is_pinned() && self.log.segments.lock.try_lock().is_none() {
+            return Err(LogError::Retry);
+        }
         if let Some(file) = segment.open_file().filter(|_| !segment.is_pinned())
             && self.is_unlinked(segment).await
         {

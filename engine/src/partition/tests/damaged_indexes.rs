@@ -96,6 +96,20 @@ fn a_start_trusts_a_transaction_index_that_its_sum_confirms() {
 }
 
 #[test]
+fn a_scrub_does_not_read_the_files_of_a_segment_that_is_being_swapped() {
+    let (world, node, _) = written(&[Data(1), Commit(1), Roll], true);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 1).await;
+        let segments = partition.log.segments.starting_at(0);
+        segments[0].pin(&kit.cx);
+        let _swap = partition.log.segments.lock.lock().await;
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        assert_eq!(kit.cx.metrics.scrubbed_bytes.get(), segments[1].size());
+    });
+}
+
+#[test]
 fn a_scrub_adds_the_sum_that_a_segment_lacks() {
     let (world, node, log) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {
