@@ -346,12 +346,11 @@ impl Repairer<'_> {
     }
 
     /// Fetches the part of the log below [`Self::removed_below`] again from a single replica. Returns false if no
-    /// replica can supply that part, the disk has no room for a second copy, or retention is deleting that part.
-    /// Retention would probably interrupt the next attempt too.
+    /// replica can supply that part, or retention is deleting it. Retention would probably interrupt the next attempt
+    /// too. A lack of room stays an error, because it passes, and a repair by ranges can serve aborted records for good.
     async fn refetch_compacted_part(&self, replicas: &dyn OtherReplicas) -> Result<bool, LogError> {
         let first = self.log.segments.first_base();
         match self.refetch_whole(replicas, self.removed_below(replicas)).await {
-            Err(error) if error.lacks_room() => Ok(false),
             Err(LogError::Retry) if self.log.segments.first_base() != first => Ok(false),
             refetched => refetched,
         }

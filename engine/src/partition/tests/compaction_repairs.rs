@@ -17,7 +17,7 @@ use crate::error::LogError;
 use crate::ids::Offset;
 use crate::log::{Cleaner, CleanerLimits, OtherReplicas, RepairResponse};
 use crate::partition::*;
-use crate::rt::sim::{Crash, NodeId, World};
+use crate::rt::sim::{Crash, DiskOp, NodeId, World};
 use crate::rt::{Instant, Rt, sim};
 
 /// A replica that serves the first log for a number of fetches, and the second log after that.
@@ -123,6 +123,23 @@ fn no_deleted_key_returns_to_a_topic_that_was_compacted_earlier() {
             assert!(!partition.needs_repair());
         });
     }
+}
+
+#[test]
+fn the_repair_of_such_a_topic_waits_for_room_instead_of_mixing_replicas() {
+    let (world, node, whole, _) = with_deleted_key(true);
+    world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+    world.fail_next(node, &file(0, "log.cleaned"), DiskOp::Write, libc::ENOSPC);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(with_policy(false, true), 1).await;
+        let (source, throttle) = (Copies::intact(&whole), unthrottled(&rt));
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.examine(&throttle).await.expect("examined");
+        let repaired = partition.repair(&source, &throttle).await;
+        assert!(repaired.is_err_and(|error| error.lacks_room()));
+        partition.repair(&source, &throttle).await.expect("repaired");
+        assert_eq!(deleted_key(&partition).await, [true; 2]);
+    });
 }
 
 #[test]
