@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer as _;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::Offset;
 
 use super::replay::offset_at;
@@ -87,6 +88,17 @@ fn await_local_start(data: &Path, above: i64) {
     });
 }
 
+/// Kafka responds with REQUEST_TIMED_OUT at once if its search of remote storage ends between the two
+/// checks in `DelayedRemoteListOffsets.tryComplete`. So Kafka is asked again, and Odradek is not.
+fn assert_found_by_time(address: &str, offset: i64, kafka_leads: bool) {
+    let found = eventually("Kafka searches its segments", LIMIT, || {
+        let found = offset_at(address, TOPIC, time_at(offset));
+        let code = found.as_ref().err().and_then(KafkaError::rdkafka_error_code);
+        (!kafka_leads || code != Some(RDKafkaErrorCode::RequestTimedOut)).then_some(found)
+    });
+    assert_eq!(found, Ok(Offset::Offset(offset)));
+}
+
 /// Counts the manifests below `path`, while files come and go.
 fn remote_segments(path: &Path) -> usize {
     match fs::read_dir(path) {
@@ -128,7 +140,7 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
             await_local_start(&data[usize::from(*broker == 2)], end - 220);
         }
         assert_records(address, TOPIC, 0..end);
-        assert_eq!(offset_at(address, TOPIC, time_at(end - 390)), Offset::Offset(end - 390));
+        assert_found_by_time(address, end - 390, replicas[0] == 2);
     }
     if !is_slow_run() {
         return;

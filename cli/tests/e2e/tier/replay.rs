@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use rdkafka::consumer::Consumer as _;
+use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
@@ -17,11 +18,14 @@ use crate::support::client::{self, LIMIT, create_topic};
 use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
-pub(super) fn offset_at(addresses: &str, topic: &str, time: i64) -> Offset {
+/// After a retry, librdkafka reports success, and has the first attempt's error in the partition.
+pub(super) fn offset_at(addresses: &str, topic: &str, time: i64) -> KafkaResult<Offset> {
     let mut times = TopicPartitionList::new();
     times.add_partition_offset(topic, 0, Offset::Offset(time)).expect("a time");
     let found = client::consumer(addresses, &[]).offsets_for_times(times, LIMIT);
-    found.expect("a response").elements()[0].offset()
+    let found = found.expect("a response");
+    let partition = &found.elements()[0];
+    partition.error().map(|()| partition.offset())
 }
 
 #[test]
@@ -46,9 +50,9 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     }
     for offset in [0, 137, local_start - 1, local_start, 499] {
         assert_records(&address, "history", offset..offset + 1);
-        assert_eq!(offset_at(&address, "history", time_at(offset) - 1), Offset::Offset(offset));
+        assert_eq!(offset_at(&address, "history", time_at(offset) - 1), Ok(Offset::Offset(offset)));
     }
-    assert_eq!(offset_at(&address, "history", time_at(500)), Offset::End);
+    assert_eq!(offset_at(&address, "history", time_at(500)), Ok(Offset::End));
     let offsets = |time: &str| {
         let line = format!("kafka-get-offsets --topic history --time {time}");
         odradek(&address, &line).expect_success()
