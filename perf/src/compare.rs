@@ -16,6 +16,7 @@ use crate::progress::Progress;
 use crate::result::RunResult;
 use crate::run::{Background, Moment, RunOptions, run_observed};
 use crate::start::{Broker, KAFKA, Lookout, Places, StartSpec};
+use crate::units::Span;
 use crate::workload::{Tier, Workload};
 
 /// The results of a comparison.
@@ -103,6 +104,13 @@ impl Live {
         match self {
             Self::Started(_, spec) => first_warmup(Some(spec)),
             Self::Running(..) => first_warmup(None),
+        }
+    }
+
+    fn first_warmups(&self) -> u32 {
+        match self {
+            Self::Started(broker, _) => broker.first_warmups(),
+            Self::Running(..) => 1,
         }
     }
 }
@@ -280,6 +288,12 @@ fn one(
         one(&workload, live, (1, turn), options, &mut |_| {})?;
     } else if round == 0 && workload.may_warm_up() {
         workload.warmup.0 += live.first_warmup();
+        // These are turns of their own, because the disk may not hold the records of one long turn.
+        for _ in 1..live.first_warmups() {
+            let unmeasured =
+                Workload { duration: Span(Duration::from_secs(1)), ..workload.clone() };
+            one(&unmeasured, live, (1, turn), options, &mut |_| {})?;
+        }
     }
     let mut run_options = RunOptions {
         threads: options.threads,

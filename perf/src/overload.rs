@@ -136,7 +136,8 @@ fn with_defaults(
     }
     say("starting");
     let cluster = subject.start(&[], &plan.places)?;
-    let mut warmup = plan.warmup.unwrap_or_else(|| first_warmup(Some(subject.spec)));
+    let mut warmup =
+        plan.warmup.unwrap_or(cluster.first_warmups() * first_warmup(Some(subject.spec)));
     let mut trial = Trial::new(plan, subject.spec, &cluster, say, round)?;
     let mut outcome = if floods { trial.flood(std::mem::take(&mut warmup)) } else { Ok(()) };
     if has(Case::Idle) {

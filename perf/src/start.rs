@@ -283,6 +283,11 @@ impl Broker {
         self.brokers().map(Node::pid).collect()
     }
 
+    /// How many times the first warm-up is needed. The JVMs of a cluster share the CPUs, and each compiles for itself.
+    pub(crate) fn first_warmups(&self) -> u32 {
+        if self.spec.program.runs_on_a_jvm() { self.nodes.len() as u32 } else { 1 }
+    }
+
     /// The addresses of the brokers' admin listeners.
     pub(crate) fn admin_addresses(&self) -> Result<Vec<String>> {
         self.brokers().map(Node::admin_address).collect()

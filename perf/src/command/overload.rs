@@ -44,7 +44,7 @@ pub struct OverloadArgs {
     /// How long each step is measured.
     #[arg(long, value_name = "TIME", default_value = "4s")]
     duration: Span,
-    /// Duration of the warm-up in each round [default: 4s, and 45s for Kafka].
+    /// Duration of the warm-up in each round [default: 4s, and 3m for Kafka].
     #[arg(long, value_name = "TIME")]
     warmup: Option<Span>,
     /// Number of threads that generate the load.
