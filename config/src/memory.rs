@@ -35,7 +35,7 @@ impl CoreMemory {
     #[must_use]
     pub fn default_total(limit: u64, cores: usize) -> u64 {
         let for_cores = |bytes: u64| bytes.saturating_mul(cores.max(1) as u64);
-        let share = (limit / LIMIT_DIVISOR).clamp(for_cores(CORE_MIN), for_cores(TOTAL_BASE));
+        let share = (limit / LIMIT_DIVISOR).clamp(for_cores(CORE_MIN), for_cores(CORE_MAX));
         // The other half is for what the budget does not cover: partitions, connections, kernel buffers,
         // and the program itself.
         share.max(TOTAL_BASE).min(limit / 2).max(Self::TOTAL_MIN)
@@ -167,9 +167,11 @@ fn power_of_two_within(bytes: u64) -> u64 {
 
 const TOTAL_KEY: &str = "cores.memory.bytes";
 
-/// What one core makes good use of. It is the default where the machine is unknown, and the most
-/// that the default gives each core: a node with few cores on a large machine is rarely alone there.
+/// The default where the machine is unknown, and the least default of a node if the machine has it.
 const TOTAL_BASE: u64 = 384 << 20;
+/// The most that the default gives each core: a node with few cores on a large machine is rarely alone there.
+/// It caches 210 MiB of new records.
+const CORE_MAX: u64 = 480 << 20;
 /// The default in a container of 512 MiB. The idle buffers shrink with the total down to here.
 const TOTAL_SMALL: u64 = 256 << 20;
 /// The least that the default gives each core, if the machine has it. It caches 24 MiB of new records.
@@ -268,8 +270,8 @@ mod tests {
         for (limit, cores, mib, why) in [
             (16 * GIB, 15, 2_048, "an eighth"),
             (24 * GIB, 64, 4_096, "the floor of each core"),
-            (512 * GIB, 64, 24_576, "the most for each core"),
-            (512 * GIB, 1, 384, "the most for each core"),
+            (512 * GIB, 64, 30_720, "the most for each core"),
+            (512 * GIB, 1, 480, "the most for each core"),
             (GIB, 2, 384, "the floor of a node"),
             (GIB, 64, 512, "half of the limit"),
             (GIB / 4, 1, 128, "half of the limit"),
@@ -289,7 +291,7 @@ mod tests {
         let fitted = |limit, cores| kib(&Config::default().fitted_to(limit, cores), cores);
         assert_eq!(kib(&Config::default(), 64), [1_024, 1_024, 2_048]);
         assert_eq!(fitted(24 * GIB, 64), [4_096, 2_730, 8_192]);
-        assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 49_152]);
+        assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 61_440]);
         assert_eq!(fitted(24 * GIB, 1), kib(&Config::default(), 1));
         assert_eq!(fitted(GIB / 2, 1)[2], 16_384, "the map shrinks in a small container");
     }
@@ -316,7 +318,7 @@ mod tests {
             [groups, ids, it.odradek_index_cache_bytes].map(|bytes| bytes >> 20)
         };
         assert_eq!(mib(GIB / 2, 1), [16, 4, 8]);
-        assert_eq!(mib(16 * GIB, 1), [256, 64, 64]);
+        assert_eq!(mib(16 * GIB, 1), [256, 64, 80]);
         assert_eq!(mib(16 * GIB, 64), [1_024, 256, 682]);
     }
 

@@ -602,7 +602,7 @@ keys! {
         "cores.memory.bytes" cores_memory_bytes: Bytes = 402_653_184, min(33_554_432), fixed,
             "Memory across all cores for the cache, requests and responses, allocated on demand. \
              If not set, it follows the machine or container: an eighth of its memory, but 64 to \
-             384 MiB per core, at least 384 MiB in all, and never more than half of its memory. \
+             480 MiB per core, at least 384 MiB in all, and never more than half of its memory. \
              Three quarters go to `odradek.cache.bytes`, `queued.max.request.bytes` and \
              `odradek.fetch.pinned.bytes`, and the rest to requests that are being served.";
         "cores.io.memory.bytes" cores_io_memory_bytes: LimitBytes = -1, range(-1, 1_073_741_824), fixed,

@@ -157,7 +157,7 @@ mod tests {
             let config = builder.build().expect("valid");
             fit_memory(&config, cores, root.path()).node_memory().pinned >> 20
         };
-        assert_eq!((pinned(1, &[]), pinned(4, &[])), (48, 192));
+        assert_eq!((pinned(1, &[]), pinned(4, &[])), (60, 240));
         assert_eq!(pinned(16, &[]), 256, "a 64th of 16 GiB");
         assert_eq!(pinned(4, &["odradek.fetch.pinned.bytes=67108864"]), 64);
         assert_eq!(pinned(4, &["cores.memory.bytes=402653184"]), 48);
@@ -171,6 +171,6 @@ mod tests {
         let tiny = ("sys/fs/cgroup/memory.max", "33554432\n");
         assert_eq!(budget_mib(&[alone, tiny], &[]).0, 32, "the least that the key may be");
         let none = ("sys/fs/cgroup/memory.max", "max\n");
-        assert_eq!(budget_mib(&[alone, none], &[]), (384, Some("proc/meminfo".to_owned())));
+        assert_eq!(budget_mib(&[alone, none], &[]), (480, Some("proc/meminfo".to_owned())));
     }
 }
