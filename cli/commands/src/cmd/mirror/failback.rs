@@ -72,8 +72,12 @@ pub(super) fn run(args: &FailbackArgs) -> Result<()> {
     );
     end.or_fail(args.execution.timeout, &remedy)?;
     await_groups(&mut clusters, &args.mirror, args.execution.timeout)?;
+    let options = match args.source.source_config {
+        Some(_) => ", with this command's options for the source and the logins",
+        None => "",
+    };
     println!(
-        "This cluster now copies the new primary. To lead the clients back, run `odradek mirror switch {}`.",
+        "This cluster now copies the new primary. To lead the clients back, run `odradek mirror switch {}`{options}.",
         args.mirror.with_cluster()
     );
     Ok(())

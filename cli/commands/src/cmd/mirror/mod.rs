@@ -4,6 +4,7 @@ mod align;
 mod drive;
 mod failback;
 mod manage;
+mod missing_acls;
 mod preview;
 mod show;
 mod starts;

@@ -20,7 +20,7 @@ use wire::mirror_facts::problem;
 use wire::msg::alter_mirror::{AlterMirrorRequest, action};
 
 use super::drive::{Clusters, abort_ongoing, connect_source, elapsed_ms};
-use super::{manage, preview, starts, stop};
+use super::{manage, missing_acls, preview, starts, stop};
 use crate::args::SwitchArgs;
 
 pub(super) fn run(args: &SwitchArgs) -> Result<()> {
@@ -50,6 +50,8 @@ pub(super) fn run(args: &SwitchArgs) -> Result<()> {
         is_two_way.then_some(args.abort_transactions_after),
         args.execution.execute,
     );
+    let (own, other) = clusters.both()?;
+    missing_acls::note(own, other);
     // A two-way switch checks this as its first step, which waits for missing leaders.
     if !(is_two_way && args.execution.execute) {
         match starts::check(&mut clusters, &mirror) {
