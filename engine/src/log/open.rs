@@ -184,8 +184,7 @@ impl Log {
         // Recovery may have shortened the log.
         log.mark_dirty_from(log.log_end()).await?;
         if stray {
-            // A snapshot beyond the log end would be wrongly trusted once the log has grown.
-            log.rebuild_producers(log.log_end()).await?;
+            log.remove_stray_snapshots().await?;
         }
         if let Err(error) = log.site.create_indexes(&log.active(), &listing.missing_indexes()).await
         {
@@ -201,6 +200,15 @@ impl Log {
         spec.dir.note_appended(report.rescanned_bytes);
         sweep(&log, spec, &listing).await;
         Ok((log, report))
+    }
+
+    /// Removes the producer snapshots beyond the log end, which would be wrongly trusted once the log has grown.
+    async fn remove_stray_snapshots(&self) -> Result<(), LogError> {
+        // The replay may read more segments than there are descriptors, and pinned files are never closed.
+        let mut closed = self.segments.all();
+        closed.pop();
+        closed.iter().for_each(|segment| segment.hold_knowledge(&self.site.cx));
+        self.rebuild_producers(self.log_end()).await
     }
 
     /// Saves the side files of the segments that recovery has `reread`, and releases all closed segments.

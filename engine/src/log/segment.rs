@@ -290,8 +290,8 @@ impl Segment {
         }
     }
 
-    /// Marks the segment as active, which keeps its indexes and checksums in memory.
-    pub(super) fn begin_appends(&self, cx: &EngineCx) {
+    /// Keeps the indexes and checksums in memory, as an active segment needs. The core may still close the file.
+    pub(super) fn hold_knowledge(&self, cx: &EngineCx) {
         self.residence.hold.set(Hold::Knowledge);
         cx.segment_lru.remove(self);
         if self.file.borrow().is_some() {

@@ -141,7 +141,7 @@ impl Appender {
             chunk
         });
         let state = RefCell::new(State::new(&spec, last.clone()));
-        spec.segment.begin_appends(cx);
+        spec.segment.hold_knowledge(cx);
         let appender = Rc::new_cyclic(|me| Self {
             cx: Rc::clone(cx),
             log: spec.log,

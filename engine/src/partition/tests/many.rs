@@ -7,6 +7,7 @@ use config::TopicConfig;
 
 use super::damaged_markers::{Step, config, written};
 use super::kit::*;
+use super::repair::file;
 use super::restart::{on, world};
 use crate::cx::EngineLimits;
 use crate::ids::PartitionId;
@@ -114,6 +115,26 @@ fn a_start_that_reads_many_segments_does_not_keep_their_files_open() {
         let segments = partition.log.segments.starting_at(0);
         let open = segments.iter().filter(|it| it.open_file().is_some()).count();
         assert!(segments.len() > 8 && open <= 2, "{open} of {}", segments.len());
+    });
+}
+
+#[test]
+fn a_start_that_finds_only_a_stray_snapshot_keeps_few_files_open() {
+    let (world, node, _) = written(&[Step::Large, Step::Roll].repeat(8), true);
+    on(&world, node, async |rt| {
+        for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
+            if entry.name.to_string_lossy().ends_with(".snapshot") {
+                rt.remove_file(&partition_dir().join(entry.name)).await.expect("there");
+            }
+        }
+        rt.replace_file(&file(9_000, "snapshot"), b"stray").await.expect("written");
+        let limits = EngineLimits { open_files: 3, ..EngineLimits::default() };
+        let kit = Kit::start_with(&rt, limits).await;
+        let partition = kit.open(config()).await.expect("opens");
+        assert!(!rt.exists(&file(9_000, "snapshot")).await.expect("seen"));
+        let segments = partition.log.segments.starting_at(0);
+        let open = segments.iter().filter(|it| it.open_file().is_some()).count();
+        assert!(segments.len() > 8 && open <= 4, "{open} of {}", segments.len());
     });
 }
 
