@@ -33,6 +33,8 @@ impl Recovery<'_> {
                 Some(end) => end,
                 None => self.end_of(before).await?,
             };
+            // Nothing else closes the file until the log is open, and there may be more segments than descriptors.
+            before.close_file();
             end_before = Some(end);
             if end > segment.base {
                 aside::keep_segment(self.site, &segment, &mut self.report).await?;

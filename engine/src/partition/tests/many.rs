@@ -139,6 +139,21 @@ fn a_start_that_finds_only_a_stray_snapshot_keeps_few_files_open() {
 }
 
 #[test]
+fn a_start_does_not_keep_the_file_before_each_empty_segment_open() {
+    let (world, node, _) = written(&[Step::Large, Step::Large, Step::Roll].repeat(8), true);
+    on(&world, node, async |rt| {
+        for base in (1..16).step_by(2) {
+            rt.replace_file(&file(base, "log"), b"").await.expect("written");
+        }
+        let kit = Kit::start(&rt).await;
+        let partition = kit.open(config()).await.expect("opens");
+        let segments = partition.log.segments.starting_at(0);
+        let open = segments.iter().filter(|it| it.open_file().is_some()).count();
+        assert!(segments.len() > 8 && open <= 2, "{open} of {}", segments.len());
+    });
+}
+
+#[test]
 fn more_partitions_are_used_than_files_may_be_open() {
     let (world, node) = world(42);
     on(&world, node, async |rt| {
