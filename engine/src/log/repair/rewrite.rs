@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use lean::Sort;
+use smallvec::SmallVec;
 
 use super::super::clean::sink::Sink;
 use super::super::epochs::EpochCache;
@@ -279,7 +280,7 @@ impl Repairer<'_> {
         old.pop();
         old.retain(|segment| segment.base <= through && segment.base < below);
         for replica in 0..replicas.count() {
-            let swapped = self.refetch_from(&old, (replicas, replica)).await;
+            let swapped = self.refetch_from(&mut old, (replicas, replica)).await;
             self.clean_up(&old, &swapped).await;
             if swapped? {
                 self.log.repair.marks.set_must_refetch(false);
@@ -290,10 +291,10 @@ impl Repairer<'_> {
     }
 
     /// Refetches the `old` segments from one replica. Returns false if it cannot supply all of
-    /// them.
+    /// them. A replaced segment is removed from `old`, because its file stays open until the last reference is dropped.
     async fn refetch_from(
         &self,
-        old: &[Rc<Segment>],
+        old: &mut SmallVec<[Rc<Segment>; 2]>,
         (replicas, replica): (&dyn OtherReplicas, usize),
     ) -> Result<bool, LogError> {
         let (cx, truncations) = (&self.log.site.cx, self.log.truncations.get());
@@ -308,7 +309,7 @@ impl Repairer<'_> {
         }
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
         let (mut staged, mut first_removal) = (Vec::new(), None);
-        for segment in old {
+        for segment in old.iter() {
             if !self.log.segments.contains(first) {
                 // Retention has deleted the first of the segments to replace, so the swap would fail.
                 return Err(LogError::Retry);
@@ -356,6 +357,7 @@ impl Repairer<'_> {
         self.log.save_compacted().await?;
         for staged in staged {
             self.swap_in(staged, truncations).await?;
+            drop(old.remove(0));
             self.log.compaction.note_removal(cx.rt.now());
         }
         Ok(true)
@@ -523,6 +525,8 @@ impl Rewrite<'_> {
     async fn finish(self) -> Result<Staged, LogError> {
         let Self { old, sink, fetched_txn, epochs, fetched_bytes, has_lost, .. } = self;
         let fresh = sink.finish().await?;
+        // More segments may be staged than there are descriptors, and nothing reads them before their swap.
+        fresh.close_file();
         Ok(Staged { old, fresh, fetched_txn, epochs, fetched_bytes, has_lost })
     }
 }

@@ -1,6 +1,7 @@
 //! Repairs of logs that are or were compacted. Records are written as in [`super::compaction_bounds`].
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -139,6 +140,42 @@ fn the_repair_of_such_a_topic_waits_for_room_instead_of_mixing_replicas() {
         assert!(repaired.is_err_and(|error| error.lacks_room()));
         partition.repair(&source, &throttle).await.expect("repaired");
         assert_eq!(deleted_key(&partition).await, [true; 2]);
+    });
+}
+
+#[test]
+fn a_repair_of_many_segments_keeps_neither_the_old_nor_the_new_files_open() {
+    let (world, node) = world(1);
+    let whole = on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        put(&partition, "abcdefghijklmnopqrstuvwxyz").await;
+        let whole = whole_log(&partition).await;
+        partition.close().await.expect("closed");
+        kit.stop(1).await;
+        whole
+    });
+    world.flip_bit(node, &file(0, "log"), 900, 1).expect("there");
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let (source, throttle) = (Copies::intact(&whole), unthrottled(&rt));
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.examine(&throttle).await.expect("examined");
+        let old: Vec<_> = partition.log.segments.starting_at(0).iter().map(Rc::downgrade).collect();
+        let (mut repairing, mut open) = (partition.repair(&source, &throttle), None);
+        let watched = poll_fn(|cx| {
+            let now = partition.log.segments.starting_at(0);
+            let is_replaced = |at: usize| old[at].as_ptr() != Rc::as_ptr(&now[at]);
+            if is_replaced(4) && !is_replaced(5) {
+                let both = old[..5].iter().filter_map(|it| it.upgrade());
+                let both = both.chain(now[..5].iter().cloned());
+                open = Some(both.filter(|it| it.open_file().is_some()).count());
+            }
+            repairing.as_mut().poll(cx)
+        });
+        watched.await.expect("repaired");
+        assert!(open.is_some_and(|open| open <= 1), "{open:?} files after five swaps");
+        assert!(whole_log(&partition).await == whole);
     });
 }
 
