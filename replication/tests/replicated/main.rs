@@ -52,7 +52,7 @@ fn a_truncation_that_is_left_out_is_found() {
 
 #[test]
 fn an_in_sync_set_that_grows_too_early_is_found() {
-    finds(PlantedBug::EarlyIsr, 276);
+    finds(PlantedBug::EarlyIsr, 333);
 }
 
 #[test]

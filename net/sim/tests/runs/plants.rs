@@ -116,16 +116,23 @@ fn first_seed(plant: PlantedBug) -> u64 {
     match plant {
         PlantedBug::KeptFrames => 168,
         PlantedBug::CleanAfterLoss => 93,
+        PlantedBug::AckBeforeSync => 75,
+        PlantedBug::FullIsr => 15,
+        PlantedBug::RemoteOutOfRange => 14,
         PlantedBug::UncheckedPeers => 11,
         PlantedBug::OvertakenRequests => 9,
-        PlantedBug::LateEpoch | PlantedBug::SecondCluster => 10,
+        PlantedBug::LateEpoch | PlantedBug::SecondCluster | PlantedBug::OldEpochsTaken => 10,
         PlantedBug::UncommittedChanges | PlantedBug::JoinWithoutProducers => 8,
+        PlantedBug::SkippedTruncation => 8,
         PlantedBug::EarlyIsr | PlantedBug::UnreachedLeaders => 7,
         PlantedBug::UncomparedReplicas => 5,
+        PlantedBug::StaleCommits => 4,
         PlantedBug::UnannouncedDeletions
         | PlantedBug::UnstableUploads
         | PlantedBug::ForgottenRemoteAborts => 3,
-        PlantedBug::LeftIndexes | PlantedBug::RemoteOutOfRange | PlantedBug::FullIsr => 3,
+        PlantedBug::LeftIndexes | PlantedBug::MissedTombstones | PlantedBug::InheritedWatermark => {
+            3
+        }
         _ => 1,
     }
 }

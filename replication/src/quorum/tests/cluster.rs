@@ -639,8 +639,12 @@ fn one_leader_an_epoch_and_nothing_committed_is_lost() {
 fn planted_bugs_are_noticed() {
     let plants =
         [Plant::VoteNotSynced, Plant::FetchNotSynced, Plant::VotersTooLate, Plant::MinorityCommits];
-    for plant in plants {
-        let noticed = (0..500).any(|seed| history(seed, plant).is_err());
-        assert!(noticed, "{plant:?} stays unnoticed");
-    }
+    std::thread::scope(|scope| {
+        for plant in plants {
+            scope.spawn(move || {
+                let noticed = (0..500).any(|seed| history(seed, plant).is_err());
+                assert!(noticed, "{plant:?} stays unnoticed");
+            });
+        }
+    });
 }
