@@ -40,11 +40,14 @@ impl Log {
             }
         }
         segments.truncate(gone);
+        let deleted = segments.len();
         // A side file of these segments that is still being written would reappear under its old
         // name.
         let _files = self.side_files_lock.lock().await;
-        for segment in &segments {
-            self.remove_segment(segment).await?;
+        // A removed segment's file is open until its last reference is dropped, and there may be more segments
+        // than descriptors.
+        for segment in segments {
+            self.remove_segment(&segment).await?;
         }
         let place = self.site.path();
         let synced = self.site.cx.rt.sync_dir(&place).await;
@@ -52,7 +55,7 @@ impl Log {
         // Checkpoint the new log start offset, or the next start would consider the deleted
         // segments lost.
         self.checkpoint_soon();
-        Ok(segments.len())
+        Ok(deleted)
     }
 
     /// The number of oldest segments that may be deleted.

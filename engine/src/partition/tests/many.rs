@@ -1,5 +1,6 @@
 //! Tests of the cost of many idle partitions, and of how many files they keep open.
 
+use std::future::poll_fn;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -10,6 +11,7 @@ use super::kit::*;
 use super::repair::file;
 use super::restart::{on, world};
 use crate::cx::EngineLimits;
+use crate::error::LogError;
 use crate::ids::PartitionId;
 use crate::partition::*;
 use crate::rt::sim::{Crash, DiskOp, SimOptions, World};
@@ -150,6 +152,33 @@ fn a_start_does_not_keep_the_file_before_each_empty_segment_open() {
         let segments = partition.log.segments.starting_at(0);
         let open = segments.iter().filter(|it| it.open_file().is_some()).count();
         assert!(segments.len() > 8 && open <= 2, "{open} of {}", segments.len());
+    });
+}
+
+/// Applies retention. Returns the most files of deleted segments that were open at the same time.
+pub(super) async fn most_deleted_files_open(partition: &Rc<Partition>, now_ms: i64) -> usize {
+    let old: Vec<_> = partition.log.segments.starting_at(0).iter().map(Rc::downgrade).collect();
+    let (mut deleting, mut most) = (partition.housekeep(now_ms), 0_usize);
+    let watched = poll_fn(|cx| {
+        let first = partition.log.segments.starting_at(0)[0].base;
+        let deleted = old.iter().filter_map(|it| it.upgrade()).filter(|it| it.base < first);
+        most = most.max(deleted.filter(|it| it.open_file().is_some()).count());
+        deleting.as_mut().poll(cx)
+    });
+    let kept: Result<(), LogError> = watched.await;
+    kept.expect("kept");
+    most
+}
+
+#[test]
+fn retention_closes_each_file_before_it_deletes_the_next_segment() {
+    let (world, node, _) = written(&[Step::Large, Step::Roll].repeat(8), true);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig { retention_bytes: Some(1), ..config() }, 1).await;
+        let most = most_deleted_files_open(&partition, rt.wall_ms()).await;
+        assert_eq!(partition.offsets().log_start.0, 8);
+        assert!(most <= 1, "{most} files");
     });
 }
 
