@@ -63,11 +63,13 @@ impl TieredRetention<'_> {
         if gone.is_empty() {
             return Ok(());
         }
-        for (segment, _) in &gone {
+        // A removed segment's file is open until its last reference is dropped, and there may be more segments
+        // than descriptors.
+        for (segment, _) in gone {
             // A side file that is still being written would reappear under its old name.
             let _files = self.log.side_files_lock.lock().await;
-            self.log.take_out(segment).await?;
-            self.log.retire_segment(segment).await?;
+            self.log.take_out(&segment).await?;
+            self.log.retire_segment(&segment).await?;
         }
         let place = self.log.site.path();
         let synced = self.log.site.cx.rt.sync_dir(&place).await;

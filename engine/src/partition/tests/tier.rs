@@ -13,6 +13,7 @@ use wire::primitives::Uuid;
 use super::compaction_txns::{append, records};
 use super::journal::crash;
 use super::kit::*;
+use super::many::most_deleted_files_open;
 use super::repair::{Copies, file, repair, whole_log};
 use super::restart::{on, world};
 use crate::batch::BatchOptions;
@@ -123,6 +124,25 @@ fn a_segment_is_dropped_only_if_a_finished_upload_of_this_history_has_it() {
         }
         let read = partition.read(from(3, 1000)).await;
         assert!(matches!(read, Err(ReadError::Remote(_))), "never out of range: {read:?}");
+    });
+}
+
+#[test]
+fn local_retention_closes_each_file_before_it_drops_the_next_segment() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        five_segments(&kit, tiered()).await.close().await.expect("closed");
+        kit.stop(1).await;
+    });
+    // After a restart, the journal no longer refers to the segments.
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(tiered(), 1).await;
+        announce(&partition, &THREE).await;
+        let most = most_deleted_files_open(&partition, NOW).await;
+        assert_eq!(starts(&partition), (0, 6));
+        assert!(most <= 1, "{most} files");
     });
 }
 
