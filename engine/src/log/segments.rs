@@ -68,6 +68,16 @@ impl Segments {
         by_base.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
     }
 
+    /// Like [`Segments::starting_at`], for a task that takes long. It skips the segments that are gone before their
+    /// turn. A reference would keep their files open, and retention may delete more than there are descriptors.
+    pub(super) fn surviving_from(
+        &self,
+        offset: i64,
+    ) -> impl DoubleEndedIterator<Item = Rc<Segment>> + use<> {
+        let segments: Vec<_> = self.starting_at(offset).iter().map(Rc::downgrade).collect();
+        segments.into_iter().filter_map(|segment| segment.upgrade())
+    }
+
     /// The segment that `offset` lies in or would lie in. Unlike [`Segments::starting_at`], this does not
     /// collect the later segments.
     pub(super) fn at(&self, offset: i64) -> Option<Rc<Segment>> {

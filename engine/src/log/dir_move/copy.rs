@@ -118,7 +118,7 @@ impl<'a> Copies<'a> {
         log: &Rc<Log>,
         throttle: Option<&Throttle>,
     ) -> Result<(), LogError> {
-        for segment in log.segments.all() {
+        for segment in log.segments.surviving_from(i64::MIN) {
             if self.done.get(&segment.base).is_some_and(|(uid, _)| *uid == segment.uid) {
                 continue;
             }

@@ -228,9 +228,9 @@ impl Repairer<'_> {
         wanted: &dyn Fn(&Segment) -> bool,
     ) -> Result<(), LogError> {
         let mut result = Ok(());
-        let segments = self.log.segments.starting_at(self.log.log_start());
-        for segment in segments.iter().rev().filter(|it| wanted(it)) {
-            match self.examine_unchanged(segment).await {
+        let segments = self.log.segments.surviving_from(self.log.log_start());
+        for segment in segments.rev().filter(|it| wanted(it)) {
+            match self.examine_unchanged(&segment).await {
                 Ok(true) | Err(LogError::Retry) => {}
                 Ok(false) => segment.health.suspect(),
                 Err(error @ (LogError::Closed | LogError::Failed { .. })) => return Err(error),
@@ -259,7 +259,7 @@ impl Repairer<'_> {
     /// Examines the suspect segments. Afterwards [`Log::damaged_ranges`] is exact.
     pub(crate) async fn examine_suspects(&self) -> Result<(), LogError> {
         let _rewrite = self.log.segments.rewrite_lock.lock().await;
-        for segment in self.log.segments.all() {
+        for segment in self.log.segments.surviving_from(i64::MIN) {
             if !segment.health.take_suspicion() {
                 continue;
             }

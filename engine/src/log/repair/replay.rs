@@ -56,6 +56,8 @@ impl Repairer<'_> {
         let segments = self.log.segments.all();
         let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
         let mut producers = self.stored_producers(earlier, segments[0].base).await?;
+        // These references would keep the files of the segments open that retention deletes meanwhile.
+        drop(segments);
         let mut segment = Rc::clone(&self.log.segments.starting_at(producers.end().0)[0]);
         self.forget_deleted_txns(&mut producers, &segment, truncations).await?;
         // An interrupted replay resumes at this segment.

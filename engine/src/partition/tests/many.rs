@@ -5,10 +5,11 @@ use std::path::Path;
 use std::rc::Rc;
 
 use config::TopicConfig;
+use futures_util::future::join;
 
 use super::damaged_markers::{Step, config, written};
 use super::kit::*;
-use super::repair::file;
+use super::repair::{file, unthrottled};
 use super::restart::{on, world};
 use crate::cx::EngineLimits;
 use crate::error::LogError;
@@ -179,6 +180,21 @@ fn retention_closes_each_file_before_it_deletes_the_next_segment() {
         let most = most_deleted_files_open(&partition, rt.wall_ms()).await;
         assert_eq!(partition.offsets().log_start.0, 8);
         assert!(most <= 1, "{most} files");
+    });
+}
+
+#[test]
+fn a_scrub_does_not_keep_the_files_open_that_retention_deletes_meanwhile() {
+    let (world, node, _) = written(&[Step::Large, Step::Roll].repeat(8), true);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig { retention_bytes: Some(1), ..config() }, 1).await;
+        let throttle = unthrottled(&rt);
+        let deleting = most_deleted_files_open(&partition, rt.wall_ms());
+        let (scrubbed, most) = join(partition.scrub(&throttle), deleting).await;
+        scrubbed.expect("scrubbed");
+        assert_eq!(partition.offsets().log_start.0, 8);
+        assert!(most <= 2, "{most} files");
     });
 }
 
