@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::ops::Bound;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use lean::SortedMap;
 use smallvec::SmallVec;
@@ -68,14 +68,18 @@ impl Segments {
         by_base.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
     }
 
-    /// Like [`Segments::starting_at`], for a task that takes long. It skips the segments that are gone before their
-    /// turn. A reference would keep their files open, and retention may delete more than there are descriptors.
+    /// Like [`Segments::starting_at`], for a task that takes long. A removed segment's file is open until its last
+    /// strong reference is dropped, and retention may remove more segments than there are descriptors.
+    pub(super) fn weak_from(&self, offset: i64) -> Vec<Weak<Segment>> {
+        self.starting_at(offset).iter().map(Rc::downgrade).collect()
+    }
+
+    /// Like [`Segments::weak_from`], for a task that may skip the segments that are gone before their turn.
     pub(super) fn surviving_from(
         &self,
         offset: i64,
     ) -> impl DoubleEndedIterator<Item = Rc<Segment>> + use<> {
-        let segments: Vec<_> = self.starting_at(offset).iter().map(Rc::downgrade).collect();
-        segments.into_iter().filter_map(|segment| segment.upgrade())
+        self.weak_from(offset).into_iter().filter_map(|segment| segment.upgrade())
     }
 
     /// The segment that `offset` lies in or would lie in. Unlike [`Segments::starting_at`], this does not

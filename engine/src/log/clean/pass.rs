@@ -1,7 +1,7 @@
 //! One pass of compaction over one log.
 
 use std::cell::Cell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use super::super::segment::Segment;
 use super::super::{Log, Work};
@@ -76,7 +76,8 @@ impl<'a> Pass<'a> {
         pass.record_bounds().await?;
         pass.txns = TxnTrack::new(log.log_start());
         for group in pass.groups() {
-            pass.clean_group(&group).await?;
+            let group: Option<Vec<_>> = group.iter().map(Weak::upgrade).collect();
+            pass.clean_group(&group.ok_or(LogError::Retry)?).await?;
         }
         if pass.truncations != log.truncations.get() {
             return Err(LogError::Retry);
@@ -94,7 +95,9 @@ impl<'a> Pass<'a> {
         let first = dirty_log.first_dirty;
         self.txns.add(&self.log.surely_aborted(first, dirty_log.end).await?);
         let mut batch = Vec::new();
-        for segment in self.log.segments.starting_at(first) {
+        for segment in self.log.segments.weak_from(first) {
+            // A segment that is gone cannot be skipped, because its markers end transactions.
+            let segment = segment.upgrade().ok_or(LogError::Retry)?;
             if segment.base >= dirty_log.end {
                 break;
             }
@@ -158,8 +161,8 @@ impl<'a> Pass<'a> {
     }
 
     /// The segments that begin at or before `latest`, in groups that fit one segment each. The files of a
-    /// group are open together.
-    fn groups(&self) -> Vec<Vec<Rc<Segment>>> {
+    /// group are open together. The references are weak, so that retention can close the files that it deletes.
+    fn groups(&self) -> Vec<Vec<Weak<Segment>>> {
         let bytes_max = self.log.config().segment_bytes;
         let mut groups: Vec<(u64, Vec<Rc<Segment>>)> = Vec::new();
         for segment in self.log.segments.all() {
@@ -182,7 +185,11 @@ impl<'a> Pass<'a> {
             }
         }
         // Skip empty groups: they would have no batch to show which offsets they replace.
-        groups.into_iter().filter(|(bytes, _)| *bytes > 0).map(|(_, group)| group).collect()
+        groups
+            .into_iter()
+            .filter(|(bytes, _)| *bytes > 0)
+            .map(|(_, group)| group.iter().map(Rc::downgrade).collect())
+            .collect()
     }
 
     async fn clean_group(&mut self, group: &[Rc<Segment>]) -> Result<(), LogError> {

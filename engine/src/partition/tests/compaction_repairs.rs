@@ -11,6 +11,7 @@ use futures_util::future::{LocalBoxFuture, join};
 
 use super::compaction_bounds::{compact_after, config, put};
 use super::kit::*;
+use super::many::most_deleted_files_open;
 use super::repair::{Copies, file, ranges, remove_segment, repair, unthrottled, whole_log};
 use super::restart::{on, world};
 use crate::batch::Batches;
@@ -176,6 +177,32 @@ fn a_repair_of_many_segments_keeps_neither_the_old_nor_the_new_files_open() {
         watched.await.expect("repaired");
         assert!(open.is_some_and(|open| open <= 1), "{open:?} files after five swaps");
         assert!(whole_log(&partition).await == whole);
+    });
+}
+
+#[test]
+fn compaction_does_not_keep_the_files_open_that_retention_deletes_meanwhile() {
+    let (world, node) = world(1);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        put(&partition, "abcdefghijklmnopqrstuvwxyz").await;
+        partition.close().await.expect("closed");
+        kit.stop(1).await;
+    });
+    // After a restart, the journal no longer refers to the segments.
+    on(&world, node, async move |rt| {
+        let cleanup_policy = CleanupPolicy { compact: true, delete: true };
+        let config = TopicConfig { cleanup_policy, retention_bytes: Some(1), ..config() };
+        let partition = Kit::start(&rt).await.lead(config, 1).await;
+        let dirty_log = partition.dirty_log(2_000).await.expect("readable").expect("due");
+        let limits = CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1_000.0 };
+        let cleaner = Cleaner::new(&rt, limits);
+        let deleting = most_deleted_files_open(&partition, 2_000);
+        let (cleaned, most) = join(partition.clean(&cleaner, dirty_log, 2_000), deleting).await;
+        assert!(cleaned.is_err_and(|error| error.is_interruption()));
+        assert_eq!(partition.offsets().log_start.0, 24);
+        assert!(most <= 2, "{most} files");
     });
 }
 
