@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use rdkafka::consumer::Consumer;
+use rdkafka::producer::{BaseProducer, Producer as _};
 
 use super::broker::free_port;
 use super::java::Java;
@@ -159,8 +159,10 @@ impl Kafka {
             if let Some(status) = kafka.child.try_wait().expect("a child of ours") {
                 panic!("Kafka ended: {status}\n{}", kafka.output());
             }
-            let probe = client::consumer(&kafka.address, &[("log_level", "0")]);
-            let metadata = probe.fetch_metadata(None, Duration::from_secs(2)).ok()?;
+            // A consumer would sometimes find the time to have `__consumer_offsets` created.
+            let config = client::config(&kafka.address, &[("log_level", "0")]);
+            let probe: BaseProducer = config.create().expect("a valid producer configuration");
+            let metadata = probe.client().fetch_metadata(None, Duration::from_secs(2)).ok()?;
             (metadata.brokers().len() == brokers).then_some(())
         });
         kafka
