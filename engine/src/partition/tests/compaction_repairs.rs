@@ -198,9 +198,13 @@ fn compaction_does_not_keep_the_files_open_that_retention_deletes_meanwhile() {
         let dirty_log = partition.dirty_log(2_000).await.expect("readable").expect("due");
         let limits = CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1_000.0 };
         let cleaner = Cleaner::new(&rt, limits);
-        let deleting = most_deleted_files_open(&partition, 2_000);
+        let deleting = async {
+            // The pass is reading its first segment by then.
+            rt.sleep(Duration::from_secs(1)).await;
+            most_deleted_files_open(&partition, 2_000).await
+        };
         let (cleaned, most) = join(partition.clean(&cleaner, dirty_log, 2_000), deleting).await;
-        assert!(cleaned.is_err_and(|error| error.is_interruption()));
+        assert!(cleaned.as_ref().is_err_and(LogError::is_interruption), "{:?}", cleaned.err());
         assert_eq!(partition.offsets().log_start.0, 24);
         assert!(most <= 2, "{most} files");
     });
