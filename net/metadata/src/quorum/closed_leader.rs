@@ -27,6 +27,8 @@ pub(super) struct LeaderCheck {
     last_request: Cell<Option<Instant>>,
     /// The leader that has failed the last check, and when.
     pub(super) closed: Cell<Option<(BrokerId, Instant)>>,
+    /// How many Fetch requests that leader has served since its first failed check.
+    served: Cell<u32>,
 }
 
 impl MetadataReplica {
@@ -66,7 +68,7 @@ impl MetadataReplica {
 
     /// Checks the leader until it accepts a connection, another one is elected, or no node asks any more.
     async fn check_leader(self: Rc<Self>, leader: BrokerId) {
-        let (rt, LeaderCheck { last_request, closed }) =
+        let (rt, LeaderCheck { last_request, closed, served }) =
             (&self.core.rt, &self.follower_state.leader_check);
         while last_request.get().is_some_and(|at| rt.now().since(at) < REQUEST_KEPT)
             && self.leader().is_none_or(|it| it == leader)
@@ -74,13 +76,7 @@ impl MetadataReplica {
         {
             let next = rt.now() + CHECK_INTERVAL;
             let is_closed = self.is_closed(leader).await;
-            if closed.replace(is_closed.then(|| (leader, rt.now()))).is_none() && is_closed {
-                logging::warn!(
-                    "this voter cannot open a connection to the active controller, node {leader}, but to \
-                     enough others, so it no longer counts towards that controller's majority; check \
-                     its address, the name service and the firewall"
-                );
-            }
+            closed.set(is_closed.then(|| (leader, rt.now())));
             rt.sleep_until(next).await;
             if !is_closed {
                 break;
@@ -88,6 +84,24 @@ impl MetadataReplica {
         }
         last_request.set(None);
         closed.set(None);
+        served.set(0);
+    }
+
+    /// Notes that the leader has served a Fetch in which this node did not count towards its majority. A controller
+    /// that stops or has crashed fails the check too, so only one that goes on serving points to a fault of the network.
+    pub(super) fn note_uncounted_fetch(&self) {
+        let LeaderCheck { closed, served, .. } = &self.follower_state.leader_check;
+        let Some((leader, _)) = closed.get().filter(|(id, _)| Some(*id) == self.leader()) else {
+            return;
+        };
+        served.set(served.get().saturating_add(1));
+        if served.get() == SERVED_BEFORE_WARNING {
+            logging::warn!(
+                "this voter can open connections to enough other voters, but not to the active controller, \
+                 node {leader}, so it no longer counts towards that controller's majority; check the \
+                 controller's address, the name service and the firewall"
+            );
+        }
     }
 
     /// Whether this voter cannot connect to the leader, but can connect to enough voters to elect another one. A fault
@@ -113,3 +127,5 @@ const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a voter keeps checking after a request. A starting broker tries the same voter again within this time.
 const REQUEST_KEPT: Duration = Duration::from_secs(15);
+/// A node that stops closes its listeners before all of its cores know of it, so it may serve one more request.
+const SERVED_BEFORE_WARNING: u32 = 2;

@@ -16,7 +16,7 @@ use wire::error_code::ErrorCode;
 use super::replicas::{create, create_named};
 use super::{fetch, produce, transactions};
 use crate::boot::{self, Handle};
-use crate::testing::Client;
+use crate::testing::{Client, Lines};
 
 const SECOND: Duration = Duration::from_secs(1);
 const IDS: [i32; 3] = [1, 2, 3];
@@ -24,6 +24,7 @@ const DEDICATED: [i32; 3] = [4, 5, 6];
 /// Each heartbeat needs a new connection, while those that fetch the metadata stay open.
 const RECONNECTING: &[&str] =
     &["connections.max.idle.ms=2000", "broker.heartbeat.interval.ms=2500"];
+const CLOSED_CONTROLLER: &str = "no longer counts towards that controller's majority";
 
 /// Three brokers, which usually are the voters too. Only their broker listeners are advertised by name.
 struct Three {
@@ -269,13 +270,38 @@ fn a_controller_that_accepts_no_new_connections_is_replaced_before_it_fences_a_b
     for voters in [IDS, DEDICATED] {
         let three = Three::start_on(7, voters, "2", RECONNECTING);
         let ((closed, _), before) = (three.controller().expect("there is one"), three.partition());
-        three.close_controller_port(1..=voters[2], closed);
-        three.until("another takes over", 15, |it| {
-            it.controller().is_some_and(|now| now.0 != closed)
+        let lines = Lines::of(CLOSED_CONTROLLER);
+        tracing::subscriber::with_default(lines.clone(), || {
+            three.close_controller_port(1..=voters[2], closed);
+            three.until("another takes over", 15, |it| {
+                it.controller().is_some_and(|now| now.0 != closed)
+            });
         });
+        if voters == DEDICATED {
+            assert_eq!(lines.take().len(), 2, "each of the other voters warns once");
+        }
         three.world.run_for(15 * SECOND);
         assert_eq!(three.partition(), before, "{voters:?}");
         assert_eq!(three.write(1).0, ErrorCode::NONE);
+    }
+}
+
+#[test]
+fn no_voter_blames_the_network_for_a_controller_that_stops_or_crashes() {
+    for crash in [None, Some(Crash::Kill), Some(Crash::PowerLoss)] {
+        let three = Three::start_on(7, DEDICATED, "2", &["broker.heartbeat.interval.ms=200"]);
+        let (gone, _) = three.controller().expect("there is one");
+        let lines = Lines::of(CLOSED_CONTROLLER);
+        tracing::subscriber::with_default(lines.clone(), || {
+            match crash {
+                Some(crash) => three.world.crash(three.machine(gone), crash),
+                None => three.handles[gone as usize].as_ref().expect("it runs").stop(),
+            }
+            three.world.run_for(8 * SECOND);
+        });
+        let leads = |id| id != gone && three.report(id).quorum.is_some();
+        assert!(DEDICATED.into_iter().any(leads), "{crash:?}");
+        assert_eq!(lines.take(), Vec::<String>::new(), "{crash:?}");
     }
 }
 

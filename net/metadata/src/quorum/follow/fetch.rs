@@ -76,7 +76,11 @@ impl Follower {
             self.channel = None;
             return Ok(Round::News);
         };
-        self.take(epoch, own, &channel, frame?).await
+        let round = self.take(epoch, own, &channel, frame?).await?;
+        if is_uncounted && round == Round::Followed {
+            replica.note_uncounted_fetch();
+        }
+        Ok(round)
     }
 
     /// Handles a Fetch response. `epoch` is the epoch in which the request was sent, and `own` the batch
