@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::maintain::lines_with_new_addresses;
 use crate::support::broker::{self, Broker, binary};
 use crate::support::eventually;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::process::{self, Finished, Running};
 
 const PAGE: &str = include_str!("../../manual/cluster.md");
@@ -221,6 +223,39 @@ fn in_order(server: &str, expected: &str) {
         lines.sort_unstable();
         (lines.concat() == expected).then_some(())
     });
+}
+
+#[test]
+fn all_nodes_move_to_new_addresses_at_once() {
+    if is_left_to_slow_run() {
+        return;
+    }
+    let site = Site::new();
+    let (start, grow) = (site.commands("Start").remove(0), site.commands("Grow"));
+    let nodes = [&start, &grow[0], &grow[1]].map(|command| site.serve(command));
+    let (old, directories) = (site.address(1), [1, 2, 3].map(|machine| site.data(machine)));
+    all_vote(&old, &directories);
+    at(&old, "topic create orders --replication-factor 3", "").expect_success();
+    at(&old, "produce orders", "before\n").expect_success();
+    nodes.into_iter().for_each(Background::stop);
+
+    let lines: Vec<_> = lines_with_new_addresses().collect();
+    let [serve, status] = lines[..] else { panic!("the page has two such commands: {lines:?}") };
+    let on = |machine: usize, line: &str| -> Vec<String> {
+        let line = line.replace("--listen 10.0.1.1", &format!("--listen 10.0.1.{machine}"));
+        let line =
+            line.replace(":9092", &format!(":{}", site.port)).replace("10.0.1.", "127.0.57.");
+        let data = site.data(machine).display().to_string();
+        line.split(' ').skip(1).map(|word| word.replace("/var/lib/odradek", &data)).collect()
+    };
+    // No node is ready before a majority runs.
+    let nodes = [1, 2, 3].map(|machine| site.spawn(&on(machine, serve)));
+    nodes.iter().for_each(|node| node.prints("odradek ready on", 1));
+    run(&on(1, status)).expect_success();
+    let new = format!("127.0.57.1:{}", site.port);
+    all_vote(&new, &directories);
+    at(&new, "produce orders", "after\n").expect_success();
+    in_order(&new, "after\nbefore\n");
 }
 
 #[test]

@@ -25,6 +25,15 @@ use crate::support::process::{self, Finished, Running};
 
 const PAGE: &str = include_str!("../../manual/maintain.md");
 
+/// The page's command lines that change the nodes' addresses. These nodes keep theirs, so `growing` runs those lines.
+pub(crate) fn lines_with_new_addresses() -> impl Iterator<Item = &'static str> {
+    lines().filter(|line| line.contains("10.0.1."))
+}
+
+fn lines() -> impl Iterator<Item = &'static str> {
+    PAGE.lines().filter(|line| line.starts_with("odradek "))
+}
+
 /// Nodes 1 to 5, of which the first three vote.
 struct Cluster {
     nodes: Vec<Broker>,
@@ -66,7 +75,8 @@ impl Cluster {
         let mut nodes = voters.start_with(0..3, &settings);
         let controllers = voters.ports.map(|(_, port)| format!("127.0.0.1:{port}")).join(",");
         nodes.extend([4, 5].map(|id| quorum::join(id, &controllers, &settings)));
-        Self { nodes, unused: PAGE.lines().filter(|line| line.starts_with("odradek ")).collect() }
+        let unused = lines().filter(|line| lines_with_new_addresses().all(|it| it != *line));
+        Self { nodes, unused: unused.collect() }
     }
 
     fn node(&mut self, id: i32) -> &mut Broker {
