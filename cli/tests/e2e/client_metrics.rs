@@ -33,15 +33,22 @@ fn java_and_librdkafka_push_what_is_subscribed() {
         assert!(producer.send_all("t", &[Record::of("v")]).iter().all(Result::is_ok));
     }
     let load = "--topic t --num-records 30 --record-size 10 --throughput 20";
-    run("ProducerPerformance", &format!("{load} --command-property client.id=shop-java"));
+    // On a busy machine, Java may end before its first push. The last push, which it sends when it closes, may
+    // miss the broker.
+    let mut runs = 0.0;
+    let sent = eventually("Java has pushed", LIMIT, || {
+        runs += 1.0;
+        let id = format!("shop-java-{runs}");
+        run("ProducerPerformance", &format!("{load} --command-property client.id={id}"));
+        pushed(&scrape(broker.admin()), "producer_record_send_total", &id).filter(|it| *it >= 1.0)
+    });
     let page = eventually("librdkafka has pushed", LIMIT, || {
         let page = scrape(broker.admin());
         pushed(&page, "producer_connection_creation_total", "shop-c").map(|_| page)
     });
-    // The last push, which Java sends when it closes, may miss the broker.
-    let sent = pushed(&page, "producer_record_send_total", "shop-java").expect("Java has pushed");
-    assert!((1.0..=30.0).contains(&sent), "the differences add up to {sent}");
+    assert!(sent <= 30.0, "the differences add up to {sent}");
     assert!(page.keys().any(|it| it.starts_with("kafka_client_") && it.contains("topic=\"t\"")));
-    assert_eq!(page["odradek_telemetry_clients"], 2.0);
+    let clients = page["odradek_telemetry_clients"];
+    assert!((2.0..=1.0 + runs).contains(&clients), "{clients} clients, after {runs} runs of Java");
     assert_eq!(page["odradek_telemetry_points_dropped_total"], 0.0);
 }

@@ -68,7 +68,9 @@ fn a_member_that_is_killed_is_replaced() {
     let member = |more: &[&str]| {
         let mut command = Command::new("kcat");
         command.args(["-b", address, "-G", &group, "-X", "auto.offset.reset=earliest"]);
-        command.args(["-X", "session.timeout.ms=6000", "-X", "enable.auto.commit=false"]);
+        // The first member must commit nothing. kcat takes `enable.auto.commit` for an old setting of topics,
+        // which groups ignore.
+        command.args(["-X", "session.timeout.ms=6000", "-X", "enable.auto.offset.store=false"]);
         command.args(["-f", "%p\n"]).args(more).arg(&topic);
         command
     };

@@ -193,7 +193,11 @@ fn changes() -> Vec<Change> {
 fn make(viewer: &Console, (route, body, _): &Change, step: &str) -> (u16, Value) {
     let (url, mut body) = (url(route, TOPIC, GROUP), body.clone());
     body[step] = true.into();
-    viewer.post(url.split('?').next().expect("a path"), &body)
+    let path = url.split('?').next().expect("a path");
+    // A busy node may miss the console's few seconds for a survey, which decides nothing.
+    eventually(&format!("{route} is decided"), LIMIT, || {
+        Some(viewer.post(path, &body)).filter(|it| it.0 != 503)
+    })
 }
 
 /// Each change has one line with the user's groups, and so has each kind of login at the console.
@@ -251,10 +255,7 @@ fn check_rights_of_group(provider: &Provider, console: &Console, anna: &Console)
     let served_to_others = walk(&bob, &[anna, &script()]);
     assert!(served_to_member >= served_to_others + 15, "{served_to_member}, {served_to_others}");
     for change in changes() {
-        // A busy node may miss the console's few seconds for a survey, which decides nothing.
-        let (status, response) = eventually(&format!("{} is decided", change.0), LIMIT, || {
-            Some(make(anna, &change, "confirm")).filter(|it| it.0 != 503)
-        });
+        let (status, response) = make(anna, &change, "confirm");
         assert!([403, 404].contains(&status), "{}: {status} {response}", change.0);
     }
 

@@ -1,6 +1,7 @@
 //! Segments that could not be uploaded have filled the disk.
 
 use std::cell::RefCell;
+use std::fs::File;
 
 use super::any_store::Store;
 use super::{
@@ -40,6 +41,9 @@ fn uploads_resume_on_a_full_disk() {
         files.filter_map(|it| it.metadata().ok()).all(|it| it.len() < 4_096).then_some(())
     });
     assert!(local_segments(&data, "history").len() > 25);
+    // While these are open, their deletion frees nothing. So the disk stays full, also if this thread is late.
+    let files = std::fs::read_dir(data.join("history-0")).expect("it exists");
+    let held: Vec<_> = files.filter_map(|it| File::open(it.ok()?.path()).ok()).collect();
     disk.fill();
     alter(false);
     // The topic has no local retention, but uploaded segments leave a nearly full disk.
@@ -48,6 +52,7 @@ fn uploads_resume_on_a_full_disk() {
         (local_segments(&data, "history").len() == 1).then_some(())
     });
     assert!(broker.log().contains("__remote_log_metadata uses its reserve"));
+    drop(held);
     assert_records(address, "history", 0..3_000);
 }
 
