@@ -226,7 +226,7 @@ const LIMITS: http_server::Limits = http_server::Limits {
 const WORKERS: usize = 8;
 const PROVIDER_WORKERS: usize = 16;
 const FREE_BYTES: usize = 256 << 10;
-const QUEUE_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const QUEUE_LIMIT: Duration = Duration::from_secs(10);
 const MAINTENANCE: Duration = Duration::from_secs(30);
 const NICENESS: i32 = 10;
 

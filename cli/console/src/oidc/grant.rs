@@ -83,7 +83,7 @@ impl Grant {
         self.used().valid().map(|held| Arc::clone(&held.identity))
     }
 
-    /// Whether the token has ended, and a refresh is under way that is likely to succeed.
+    /// Whether the token has ended or is about to, and a refresh is under way that is likely to succeed.
     pub(crate) fn needs_waiting(&self) -> bool {
         self.used().needs_waiting()
     }
@@ -169,6 +169,12 @@ impl Grant {
         Ok(held)
     }
 
+    /// Lets time pass until the token has only `left` to live.
+    #[cfg(test)]
+    pub(crate) fn end_in(&self, left: Duration) {
+        lock(&self.state).held.ends_at = Instant::now() + left;
+    }
+
     /// Lets time pass.
     #[cfg(test)]
     pub(crate) fn age(&self, has_ended: bool) {
@@ -194,7 +200,7 @@ impl State {
     }
 
     fn needs_waiting(&self) -> bool {
-        self.is_refreshing && self.failure.is_none() && Instant::now() >= self.held.ends_at
+        self.is_refreshing && self.failure.is_none() && Instant::now() + MARGIN >= self.held.ends_at
     }
 }
 
@@ -238,6 +244,8 @@ impl fmt::Debug for Grant {
     }
 }
 
+/// A request may wait this long for a worker, and would be rejected if its token ended meanwhile.
+const MARGIN: Duration = crate::server::QUEUE_LIMIT;
 /// After a refresh that has failed.
 const PAUSE: Duration = Duration::from_secs(3);
 /// A token may have expired by our clock, while brokers still take it within their allowed skew.

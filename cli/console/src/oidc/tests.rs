@@ -217,6 +217,8 @@ fn a_refresh_that_hangs_or_fails_keeps_the_session() {
     grant.age(false);
     assert!((0..100).all(|_| grant.token() == token && !grant.needs_waiting()));
     eventually("the refresh arrives", &|| flow.mock.count("/token") == 2);
+    grant.end_in(crate::server::QUEUE_LIMIT);
+    assert!(grant.needs_waiting(), "the token could end while a request waits for a worker");
     grant.age(true);
     assert!(grant.needs_waiting());
     assert_fails(grant.identity(), 503, "has not responded");

@@ -64,7 +64,10 @@ async function useTheGroupsRight(page) {
   await page.fill("#field-name", "orders-1");
   await page.getByRole("button", { name: "Create", exact: true }).click();
   await page.getByText("Created topic orders-1.").waitFor();
-  assert.equal(await create(page, "payments"), 403);
+  // A busy node may miss the console's few seconds for a response, which decides nothing.
+  let status = 503;
+  for (let attempt = 0; status === 503 && attempt < 5; attempt++) status = await create(page, "payments");
+  assert.equal(status, 403);
   assert((await groups(page)).includes("ops"));
 }
 
