@@ -17,7 +17,7 @@ concurrency:
 
 env:
   # Lints and the counts in benches/counts.toml depend on the compiler.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   gate:
@@ -29,6 +29,21 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      # The runner's own versions of these are too old.
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: "26"
       # .ci/run installs some tools from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -41,7 +41,7 @@ class Broker:
         self.command = [str(binary), "serve", *(f"--set={key}={value}" for key, value in (own | settings).items())]
         self.start()
 
-    def __enter__(self) -> "Broker":
+    def __enter__(self) -> Broker:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -52,7 +52,7 @@ class Broker:
         with self.log.open("w") as log:
             self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
 
-    def connect(self) -> "Broker":
+    def connect(self) -> Broker:
         wait_for(lambda: "odradek ready on" in self.log.read_text() or self.process.poll() is not None)
         if self.process.poll() is not None:
             raise RuntimeError(f"a node has ended: {self.log.read_text()[-2000:]}")

@@ -16,7 +16,7 @@ from typing import Protocol
 from client import TIMEOUT_S, Connection, Replicas
 from tokens import Issuer
 
-Settings = dict[str, int | str | Path]
+type Settings = dict[str, int | str | Path]
 
 SETTINGS: Settings = {
     "cores.count": 1,
@@ -70,7 +70,7 @@ class Node:
                 command, env=env, stdin=theirs.fileno(), stdout=log, stderr=log, preexec_fn=never_preempt
             )
 
-    def __enter__(self) -> "Node":
+    def __enter__(self) -> Node:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
@@ -107,7 +107,8 @@ class Cluster:
 
     def __init__(self, stack: ExitStack, binary: Path, directory: Path, ports: Iterator[int], load: Setup) -> None:
         preload = directory / "preload.so"
-        run("cc", "-O2", "-shared", "-fPIC", "-o", preload, Path(__file__).with_name("preload.c"), "-ldl")
+        source = Path(__file__).with_name("preload.c")
+        run("cc", "-std=gnu23", "-O2", "-shared", "-fPIC", "-o", preload, source, "-ldl")
         settings = SETTINGS | load.settings
         protocol, self.tls = "PLAINTEXT", None
         if load.tls:
@@ -124,7 +125,7 @@ class Cluster:
             settings |= {"odradek.oauth.groups.claim": "groups"} if groups else {}
 
         def start(node_id: int, listener: str, port: int) -> Node:
-            own = settings | {"node.id": node_id, "listeners": f"{listener}://127.0.0.1:{port}"}
+            own: Settings = settings | {"node.id": node_id, "listeners": f"{listener}://127.0.0.1:{port}"}
             library = preload if node_id in load.counted else None
             return stack.enter_context(Node(binary, directory / str(node_id), port, own, library))
 

@@ -27,7 +27,7 @@ Rounds = Iterator[tuple[int, int]]
 
 @dataclass
 class Load:
-    send: Callable[["Load", Cluster, bytes, bytes], Rounds]
+    send: Callable[[Load, Cluster, bytes, bytes], Rounds]
     # Records in a batch, of 990 bytes each.
     records: int
     warm_up_rounds: int

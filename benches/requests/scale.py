@@ -24,7 +24,7 @@ from brokers import Settings
 from client import Rejected
 from count import free_ports
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 NOW_MS = int(time.time() * 1000)
 MIB = 1 << 20
 
@@ -41,7 +41,7 @@ class Run:
         voters = ",".join(f"{node_id}@127.0.0.1:{own[1]}" for node_id, own in ports.items())
         nodes = []
         for node_id, own in ports.items():
-            member = settings | {"node.id": node_id, "controller.quorum.voters": voters}
+            member: Settings = settings | {"node.id": node_id, "controller.quorum.voters": voters}
             nodes.append(self.stack.enter_context(Broker(self.binary, self.directory / str(node_id), own, member)))
         for node in nodes:
             node.connect()

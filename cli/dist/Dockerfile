@@ -1,6 +1,6 @@
 # In the top folder of the checkout:
 #   docker build -f cli/dist/Dockerfile --build-arg ODRADEK_COMMIT=$(git rev-parse --short HEAD) -t odradek:0.3.0 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends busybox ca-certificates jq libgssapi-krb5-2 netcat-openbsd \
     && rustup component add llvm-tools
 WORKDIR /src

@@ -93,7 +93,7 @@ impl CrcShift {
 pub struct CrcTrail {
     /// The file position at which the covered bytes begin.
     position: u64,
-    sums: SmallVec<[u32; 8]>,
+    sums: SmallVec<u32, 8>,
 }
 
 impl CrcTrail {

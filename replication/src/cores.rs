@@ -298,7 +298,7 @@ impl CoreMap {
             return Err(CoreMapError::Core { core: 0, cores });
         }
         let mut map = Self::new(cores);
-        for entry in body[HEADER..].chunks_exact(ENTRY) {
+        for entry in body[HEADER..].as_chunks::<ENTRY>().0 {
             let key = PartitionKey {
                 topic: TopicId(Uuid(array(entry, 0)?)),
                 partition: PartitionId(i32::from_le_bytes(array(entry, 16)?)),

@@ -105,7 +105,7 @@ fn separator(text: &str) -> u8 {
         let row = reader(separator).from_reader(first.as_bytes()).into_records().next();
         row.and_then(Result::ok).map_or(0, |row| row.len())
     };
-    [b',', b';', b'\t'].into_iter().find(|it| fields(*it) >= 3).unwrap_or(b',')
+    b",;\t".iter().copied().find(|it| fields(*it) >= 3).unwrap_or(b',')
 }
 
 /// The column index of each field.

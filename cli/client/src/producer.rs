@@ -401,13 +401,12 @@ pub fn partition_of_key(key: &[u8], count: usize) -> usize {
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut h = 0x9747_b28c ^ data.len() as u32;
-    let mut chunks = data.chunks_exact(4);
-    for chunk in &mut chunks {
-        let mut k = u32::from_le_bytes(chunk.try_into().expect("chunks of 4")).wrapping_mul(M);
+    let (chunks, rest) = data.as_chunks();
+    for chunk in chunks {
+        let mut k = u32::from_le_bytes(*chunk).wrapping_mul(M);
         k ^= k >> 24;
         h = h.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = chunks.remainder();
     if !rest.is_empty() {
         for (i, byte) in rest.iter().enumerate() {
             h ^= u32::from(*byte) << (8 * i);

@@ -174,7 +174,7 @@ fn entries<const N: usize>(path: &Path) -> Result<Vec<[u8; N]>> {
     if bytes.len() % N != 0 {
         bail!("{}: {} bytes are not whole entries of {N}", path.display(), bytes.len());
     }
-    Ok(bytes.chunks_exact(N).map(|e| e.try_into().expect("chunks of N")).collect())
+    Ok(bytes.as_chunks().0.to_vec())
 }
 
 fn i32_at(bytes: &[u8], at: usize) -> i32 {

@@ -109,7 +109,7 @@ impl OffsetIndex {
     /// last entry of an active index.
     pub(crate) fn decode(bytes: &[u8], log_bytes: u64) -> Result<Self, BadIndex> {
         let mut index = Self::default();
-        for (entry, raw) in bytes.chunks_exact(Self::ENTRY).enumerate() {
+        for (entry, raw) in bytes.as_chunks::<{ Self::ENTRY }>().0.iter().enumerate() {
             let (offset, position) = (be_u32(raw, 0), be_u32(raw, 4));
             // The first batch of a segment is never indexed: a position of 0 is padding.
             if position == 0 {
@@ -190,7 +190,7 @@ impl TimeIndex {
     /// Reads a file of a segment whose last offset is `last_relative`.
     pub(crate) fn decode(bytes: &[u8], last_relative: u32) -> Result<Self, BadIndex> {
         let mut index = Self::default();
-        for (entry, raw) in bytes.chunks_exact(Self::ENTRY).enumerate() {
+        for (entry, raw) in bytes.as_chunks::<{ Self::ENTRY }>().0.iter().enumerate() {
             let timestamp_ms = i64::from_be_bytes(raw[..8].try_into().expect("8 bytes"));
             let offset = be_u32(raw, 8);
             // Zeros are preallocated, unless they are the first entry of several.

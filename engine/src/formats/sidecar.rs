@@ -261,7 +261,7 @@ impl Sidecar {
     /// `owner`.
     pub(crate) fn decode(file: &[u8], owner: PageOwner) -> Result<Self, NewerSidecar> {
         let mut sidecar = Self::default();
-        for (at, page) in file.chunks_exact(PAGE).enumerate() {
+        for (at, page) in file.as_chunks::<PAGE>().0.iter().enumerate() {
             let Some((code, crcs, covered, sums)) = decode(page, owner, at)? else { break };
             let before = sidecar.crcs.len() as u64 * BLOCK_BYTES;
             let most = before + crcs.len() as u64 * BLOCK_BYTES;
@@ -304,8 +304,8 @@ fn encode(
     page[28..32].copy_from_slice(&count.to_le_bytes());
     page[32..40].copy_from_slice(&covered.to_le_bytes());
     page[44..48].copy_from_slice(&sums.txns.to_le_bytes());
-    for (slot, crc) in page[HEAD..].chunks_exact_mut(4).zip(crcs) {
-        slot.copy_from_slice(&crc.to_le_bytes());
+    for (slot, crc) in page[HEAD..].as_chunks_mut().0.iter_mut().zip(crcs) {
+        *slot = crc.to_le_bytes();
     }
     let crc = crc32fast::hash(&page);
     page[40..44].copy_from_slice(&crc.to_le_bytes());
@@ -335,8 +335,7 @@ fn decode(page: &[u8], owner: PageOwner, number: usize) -> Result<Option<Page>, 
     if !mine {
         return Ok(None);
     }
-    let crcs = page[HEAD..].chunks_exact(4).take(count);
-    let crcs = crcs.map(|crc| u32::from_le_bytes(crc.try_into().expect("4 bytes")));
+    let crcs = page[HEAD..].as_chunks().0.iter().take(count).map(|crc| u32::from_le_bytes(*crc));
     let sums = IndexSums { txns: u32_at(44), times: u16::from_le_bytes([page[6], page[7]]) };
     Ok(Some((code, crcs.collect(), u64_at(32), sums)))
 }

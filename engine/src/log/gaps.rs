@@ -248,7 +248,7 @@ async fn read(site: &Site) -> Result<SortedMap<(i64, u64), Entry>, LogError> {
         read => read.map_err(|error| LogError::io("read", &path, &error))?,
     };
     let mut entries = SortedMap::new();
-    for entry in bytes.chunks_exact(ENTRY_BYTES).filter_map(Entry::decode) {
+    for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().filter_map(|it| Entry::decode(it)) {
         entries.insert(entry.place(), entry);
     }
     Ok(entries)

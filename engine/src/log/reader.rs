@@ -26,7 +26,7 @@ use crate::rt::ComparisonReport;
 #[derive(Clone)]
 pub(crate) enum Missing {
     /// The cache windows at these positions must be read from disk.
-    Windows(Rc<Segment>, SmallVec<[u64; 8]>),
+    Windows(Rc<Segment>, SmallVec<u64, 8>),
     /// The segment's indexes must be loaded.
     Index(Rc<Segment>),
     /// A page of an index must be read from disk.
@@ -38,7 +38,7 @@ pub(crate) enum Missing {
 }
 
 /// The windows that this read has already loaded and holds on to.
-pub(crate) type Windows = SmallVec<[(Rc<Segment>, Rc<Chunk>); 8]>;
+pub(crate) type Windows = SmallVec<(Rc<Segment>, Rc<Chunk>), 8>;
 
 /// A batch's segment, file position and header.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ pub(crate) struct BatchPosition {
 /// The result of a read: whole batches.
 #[derive(Default)]
 pub(crate) struct Bytes {
-    pub(crate) slices: SmallVec<[Slice; 4]>,
+    pub(crate) slices: SmallVec<Slice, 4>,
     pub(crate) bytes: usize,
     /// The offset after the last batch, or a later one if a gap follows.
     pub(crate) until: i64,
@@ -156,7 +156,7 @@ impl Log {
         self: &Rc<Self>,
         lookup: impl Fn(&Self, &Windows) -> Result<T, Missing>,
     ) -> Result<T, LogError> {
-        let (mut windows, mut searches) = (Windows::new(), SmallVec::<[Search; 2]>::new());
+        let (mut windows, mut searches) = (Windows::new(), SmallVec::<Search, 2>::new());
         loop {
             let missing = match lookup(self, &windows) {
                 Ok(found) => return Ok(found),
@@ -466,7 +466,7 @@ impl Log {
         from: u64,
         to: u64,
         windows: &Windows,
-    ) -> Result<SmallVec<[Slice; 4]>, Missing> {
+    ) -> Result<SmallVec<Slice, 4>, Missing> {
         let mut slices = SmallVec::new();
         let mut at = from;
         while at < to {
@@ -488,7 +488,7 @@ impl Log {
         from: u64,
         to: u64,
         windows: &Windows,
-    ) -> SmallVec<[u64; 8]> {
+    ) -> SmallVec<u64, 8> {
         let mut missing = SmallVec::new();
         let mut at = from;
         while at < to {
@@ -514,7 +514,7 @@ impl Log {
         while have < HEADER_BYTES && position + (have as u64) < segment.size() {
             let at = position + have as u64;
             let Some(chunk) = self.cached(segment, at, windows) else {
-                return Err(Missing::Windows(Rc::clone(segment), SmallVec::from_slice(&[at])));
+                return Err(Missing::Windows(Rc::clone(segment), [at].into()));
             };
             let bytes = chunk.bytes_from(at);
             let count = bytes.len().min(HEADER_BYTES - have);

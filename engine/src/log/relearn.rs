@@ -32,7 +32,7 @@ pub(super) fn replay(
     found: &Found,
     log_start: i64,
     now_ms: i64,
-) -> SmallVec<[AbortedTxn; 1]> {
+) -> SmallVec<AbortedTxn, 1> {
     let header = &found.header;
     // A repair fetches nothing below the log start offset, so a gap or an empty batch there may stand for a lost
     // marker, whose transaction would stay open for ever. It is safe to forget the open transactions, because all their

@@ -56,12 +56,12 @@ impl Segments {
     }
 
     /// All segments, oldest first.
-    pub(super) fn all(&self) -> SmallVec<[Rc<Segment>; 2]> {
+    pub(super) fn all(&self) -> SmallVec<Rc<Segment>, 2> {
         self.starting_at(i64::MIN)
     }
 
     /// The segment that `offset` lies in or would lie in, and all after it.
-    pub(crate) fn starting_at(&self, offset: i64) -> SmallVec<[Rc<Segment>; 2]> {
+    pub(crate) fn starting_at(&self, offset: i64) -> SmallVec<Rc<Segment>, 2> {
         let by_base = self.by_base.borrow();
         let before = by_base.range(..=offset).next_back().map(|(base, _)| *base);
         let from = before.map_or(Bound::Unbounded, Bound::Included);

@@ -100,7 +100,7 @@ struct Admitted {
     epoch: LeaderEpoch,
     validated: ValidatedBatches,
     /// The batches' headers as they will be stored.
-    placed: SmallVec<[BatchHeader; 1]>,
+    placed: SmallVec<BatchHeader, 1>,
     plan: AppendPlan,
 }
 
@@ -454,7 +454,7 @@ impl Partition {
         validated: &ValidatedBatches,
         epoch: LeaderEpoch,
         origin: Origin,
-        placed: &mut SmallVec<[BatchHeader; 1]>,
+        placed: &mut SmallVec<BatchHeader, 1>,
     ) -> Result<(), AppendError> {
         let end = Offset(self.log.log_end());
         let mut next = end;

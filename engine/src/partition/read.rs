@@ -45,7 +45,7 @@ pub struct ReadSpec {
 #[derive(Clone, Debug)]
 pub struct ReadResult {
     /// Whole batches in order. A batch may span several slices.
-    pub slices: SmallVec<[Slice; 4]>,
+    pub slices: SmallVec<Slice, 4>,
     /// The total size of the slices.
     pub bytes: usize,
     pub offsets: Offsets,

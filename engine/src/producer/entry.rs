@@ -23,7 +23,7 @@ pub struct ProducerEntry {
     /// The entry was loaded from a file, so the log may hold older batches than `marks`.
     pub(super) is_partial: bool,
     /// The newest batches of this epoch, oldest first.
-    pub(super) marks: SmallVec<[BatchMark; MARKS]>,
+    pub(super) marks: SmallVec<BatchMark, MARKS>,
 }
 
 impl ProducerEntry {
@@ -55,7 +55,7 @@ impl ProducerEntry {
         (self.last_timestamp, self.last_seen) = (last_timestamp, last_seen);
         (self.current_txn_first, self.is_partial) = (current_txn_first, is_partial);
         self.marks.clear();
-        self.marks.extend_from_slice(marks);
+        self.marks.extend_from_slice_copy(marks);
     }
 
     /// Sequence of the last record; −1 when no batch of this epoch is known.
@@ -99,7 +99,7 @@ impl ProducerEntry {
         let Some(oldest) = self.marks.first().filter(|_| self.epoch == other.epoch) else { return };
         let older = other.marks.partition_point(|mark| mark.last_offset < oldest.last_offset);
         let room = MARKS - self.marks.len();
-        self.marks.insert_from_slice(0, &other.marks[older.saturating_sub(room)..older]);
+        self.marks.insert_from_slice_copy(0, &other.marks[older.saturating_sub(room)..older]);
     }
 
     /// See [`super::ProducerStates::unremembered_below`].

@@ -119,7 +119,7 @@ impl ProducerStates {
 
     /// Applies a plan once its batches are in the log. Returns the aborted transactions, which go
     /// into the transaction index of that segment in this order.
-    pub fn apply(&mut self, plan: &AppendPlan, now: i64) -> SmallVec<[AbortedTxn; 1]> {
+    pub fn apply(&mut self, plan: &AppendPlan, now: i64) -> SmallVec<AbortedTxn, 1> {
         if plan.is_without_producers() {
             self.end = self.end.max(plan.end());
             return SmallVec::new();
@@ -164,7 +164,7 @@ impl ProducerStates {
         &mut self,
         batch: &BatchView<'_>,
         now: i64,
-    ) -> Result<SmallVec<[AbortedTxn; 1]>, ControlError> {
+    ) -> Result<SmallVec<AbortedTxn, 1>, ControlError> {
         let mut marker = None;
         if batch.attributes.is_control() {
             if batch.has_producer() {

@@ -49,8 +49,8 @@ pub enum Step {
 #[derive(Debug)]
 pub struct AppendPlan {
     rules: PlanRules,
-    changes: SmallVec<[Change; 1]>,
-    events: SmallVec<[TxnEvent; 1]>,
+    changes: SmallVec<Change, 1>,
+    events: SmallVec<TxnEvent, 1>,
     end: Offset,
 }
 

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use lean::SortedSet;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use wire::cursor::Cursor;
 use wire::primitives::Uuid;
 use wire::writer::Writer;
@@ -305,7 +305,7 @@ const _: () = assert!(size_of::<Entry>() == 72);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rare {
     end: i64,
-    epochs: SmallVec<[(i32, i64); 1]>,
+    epochs: SmallVec<(i32, i64), 1>,
     custom: Option<Box<[u8]>>,
     upload: Option<Box<str>>,
 }
@@ -353,7 +353,7 @@ impl Entry {
         let Rare { end, epochs, custom, upload } =
             self.rare.as_deref().cloned().unwrap_or_else(|| Rare {
                 end: self.end(),
-                epochs: smallvec![(self.epoch, self.start)],
+                epochs: [(self.epoch, self.start)].into(),
                 custom: (self.stored_size > 0).then(|| custom_bytes(self.stored_size.into())),
                 upload: None,
             });

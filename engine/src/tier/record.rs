@@ -119,7 +119,7 @@ pub struct RemoteSegment {
     /// When the latest record was written.
     pub event_ms: i64,
     /// The leader epochs in ascending order, each with its first offset in this segment.
-    pub epochs: SmallVec<[(i32, i64); 1]>,
+    pub epochs: SmallVec<(i32, i64), 1>,
     /// The size of the segment file, before compression.
     pub size: u32,
     /// The plug-in's own fields: see [`CustomMetadata`].

@@ -149,7 +149,7 @@ impl Growth {
     fn divided(&self, by: f64) -> Costs {
         let costs = self.brokers.iter().map(|broker| broker.costs);
         let sum = costs.reduce(|sum, one| sum.zip(one, |a, b| Some(a? + b?))).unwrap_or_default();
-        sum.zip(sum, |sum, _| Some(sum? / by).filter(|_| by > 0.0))
+        sum.zip(sum, |sum, _| (by > 0.0).then_some(sum? / by))
     }
 
     /// The largest share that a core has of the busy time of all cores.

@@ -19,7 +19,7 @@ pub(super) struct Layout<'a> {
     /// How full a disk may get, in percent.
     pub(super) percent: u64,
     /// The replicas of each partition. They are inline, because cache misses bound the speed of a large plan.
-    pub(super) now: Vec<SmallVec<[usize; 3]>>,
+    pub(super) now: Vec<SmallVec<usize, 3>>,
     /// The weightiest reason for which each partition has changed.
     pub(super) reasons: Vec<Option<Reason>>,
 }

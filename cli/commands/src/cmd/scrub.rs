@@ -191,7 +191,7 @@ fn describe(
     }
     for it in &response.damage_reports {
         let offsets = it.damaged_offsets.to_vec();
-        let ranges = offsets.chunks_exact(2).map(|range| range[0]..range[1]);
+        let ranges = offsets.as_chunks().0.iter().map(|&[start, end]| start..end);
         let report = Report {
             is_busy: it.is_busy,
             repairs: it.repairs,

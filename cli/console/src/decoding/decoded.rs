@@ -1,6 +1,6 @@
 //! A key or a value that names a schema.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use registry_formats::Format;
 use registry_formats::framing::SchemaId;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ impl Decoded {
     }
 
     /// A line that names the schema, and the reason of a failure.
-    pub(crate) fn caption(&self) -> Markup {
+    pub(crate) fn caption(&self) -> Html {
         html! {
             p.record-schema {
                 @if let Err(why) = &self.json { span.badge.warn { "not decoded" } " " (shown(why)) ". " }

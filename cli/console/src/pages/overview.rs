@@ -4,7 +4,7 @@ pub(super) mod problems;
 
 use anyhow::Result;
 use lean::SortedMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::status::json;
 use operations::status::nodes::live_isr;
 use operations::status::tier::{Totals, led};
@@ -74,7 +74,7 @@ fn tone(level: &Value) -> Tone {
     }
 }
 
-fn verdict(status: &Value, is_old: bool) -> Markup {
+fn verdict(status: &Value, is_old: bool) -> Html {
     if is_old {
         return html! {
             section.verdict.(Tone::Bad.class()) #verdict {

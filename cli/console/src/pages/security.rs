@@ -9,7 +9,7 @@ use client::times::now_ms;
 use client::users::User;
 use client::{acl_words, quotas};
 use lean::Sort as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::span;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_facts::DenialFacts;
@@ -83,7 +83,7 @@ pub(crate) fn denials(request: &Request<'_>) -> Result<Response> {
     Ok(page.into())
 }
 
-fn no_authorizer() -> Markup {
+fn no_authorizer() -> Html {
     html! {
         "This cluster has no authorizer, so every client may do everything. "
         code { "odradek secure --help" } " shows how to set up logins and ACLs."
@@ -95,7 +95,7 @@ fn ago(ms: i64) -> Cell {
 }
 
 /// A card with examples of commands, each with what it does.
-fn examples(request: &Request<'_>, all: &[(&str, &str)]) -> Markup {
+fn examples(request: &Request<'_>, all: &[(&str, &str)]) -> Html {
     html! {
         section.card {
             header { h2 { "To change them" } }

@@ -4,7 +4,7 @@
 //! known, as in Kafka's responses.
 
 use client::times::timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::{printable, size, span};
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -15,7 +15,7 @@ use crate::url::Url;
 pub(crate) struct Cell {
     /// Tables are also sorted and filtered by this.
     pub(crate) json: Value,
-    pub(crate) html: Markup,
+    pub(crate) html: Html,
 }
 
 /// The meaning of a colour.
@@ -39,7 +39,7 @@ impl Tone {
 }
 
 impl Cell {
-    pub(crate) fn new(json: impl Into<Value>, html: Markup) -> Self {
+    pub(crate) fn new(json: impl Into<Value>, html: Html) -> Self {
         Self { json: json.into(), html }
     }
 

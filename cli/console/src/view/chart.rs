@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use client::times::now_ms;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::some;
 use serde_json::{Map, Value, json};
 
@@ -66,7 +66,7 @@ impl Chart {
         self.series.iter().flat_map(|it| it.points.iter().copied())
     }
 
-    pub(super) fn html(&self) -> Markup {
+    pub(super) fn html(&self) -> Html {
         // A node that has just started would fill only the chart's edge.
         let covered = self.now_ms - self.points().map(|it| it.0).min().unwrap_or(self.now_ms);
         let minutes = [5, 15, 30].into_iter().find(|it| covered <= it * 60_000).unwrap_or(60);
@@ -102,7 +102,7 @@ impl Chart {
         }
     }
 
-    fn svg(&self, place: &dyn Fn((i64, i64)) -> (f64, f64)) -> Markup {
+    fn svg(&self, place: &dyn Fn((i64, i64)) -> (f64, f64)) -> Html {
         html! {
             svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
                 aria-label=(self.title) {
@@ -131,7 +131,7 @@ impl Chart {
         }
     }
 
-    fn tooltip(&self, time: i64) -> Markup {
+    fn tooltip(&self, time: i64) -> Html {
         html! {
             (utc(time))
             @for series in &self.series {

@@ -1,6 +1,6 @@
 //! Forms. A field shows the request's parameter of its name, or else its default.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::request::Request;
 use crate::url::Url;
@@ -106,7 +106,7 @@ impl<'a> Form<'a> {
     }
 
     /// A form in one row, which selects what this page shows.
-    pub(crate) fn for_query(&self) -> Markup {
+    pub(crate) fn for_query(&self) -> Html {
         html! {
             form.card.query #query action=(self.request.path_url()) {
                 (self.fields())
@@ -115,7 +115,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    pub(crate) fn for_change(&self, back: &Url) -> Markup {
+    pub(crate) fn for_change(&self, back: &Url) -> Html {
         let may_change = self.request.may_change();
         html! {
             form.card.change method="post" action=(self.request.path_url()) {
@@ -134,7 +134,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    fn fields(&self) -> Markup {
+    fn fields(&self) -> Html {
         html! {
             @for (name, value) in &self.hidden { input type="hidden" name=(name) value=(value); }
             @for field in &self.fields {
@@ -145,7 +145,7 @@ impl<'a> Form<'a> {
 }
 
 impl Field {
-    fn render(&self, value: &str) -> Markup {
+    fn render(&self, value: &str) -> Html {
         let Self { name, label, hint, is_required, .. } = self;
         let id = format!("field-{name}");
         let hint_id = (!hint.is_empty()).then(|| format!("hint-{name}"));

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::cell::{shown, time};
 use super::{Page, command_line};
@@ -10,7 +10,7 @@ use crate::registry::is_present;
 use crate::request::Request;
 use crate::snapshot::HasMirrors;
 
-pub(crate) fn document(request: &Request<'_>, page: &Page) -> Markup {
+pub(crate) fn document(request: &Request<'_>, page: &Page) -> Html {
     let is_outside = request.console.settings.has_logins() && request.viewer.user().is_none();
     // The script must not send a form again.
     let refresh_s = page.refresh_s.filter(|_| !request.is_post);
@@ -49,7 +49,7 @@ pub(crate) fn document(request: &Request<'_>, page: &Page) -> Markup {
     }
 }
 
-fn side(request: &Request<'_>, is_outside: bool) -> Markup {
+fn side(request: &Request<'_>, is_outside: bool) -> Html {
     let first = request.path.first().map_or("", String::as_str);
     let has_schemas = first == "schemas" || is_present(request);
     let sections = SECTIONS.into_iter().filter(|it| has_schemas || it.0 != "Schemas");
@@ -87,7 +87,7 @@ fn side(request: &Request<'_>, is_outside: bool) -> Markup {
 }
 
 /// The first of the user's groups. The page `/account` has all.
-fn groups(all: &[String]) -> Markup {
+fn groups(all: &[String]) -> Html {
     let (first, rest) = all.split_at(all.len().min(3));
     html! {
         span.faint.memberships {
@@ -97,7 +97,7 @@ fn groups(all: &[String]) -> Markup {
     }
 }
 
-fn heading(request: &Request<'_>, page: &Page) -> Markup {
+fn heading(request: &Request<'_>, page: &Page) -> Html {
     let here = request.path_url();
     html! {
         header.heading {
@@ -123,7 +123,7 @@ fn heading(request: &Request<'_>, page: &Page) -> Markup {
 }
 
 /// Always one element, so that the parts keep their places when the script compares two versions.
-fn notices(request: &Request<'_>) -> Markup {
+fn notices(request: &Request<'_>) -> Html {
     let outcome = request.params.get("done").and_then(|id| request.viewer.outcome(id));
     let gaps = &request.freshness.borrow().gaps;
     html! {

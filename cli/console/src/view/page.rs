@@ -1,7 +1,7 @@
 //! A page: its heading, and its parts from top to bottom.
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use super::cell::{Cell, Tone};
@@ -13,11 +13,11 @@ pub(crate) struct Page {
     pub(crate) status: StatusCode,
     pub(crate) json: Map<String, Value>,
     pub(super) title: String,
-    pub(super) about: Markup,
+    pub(super) about: Html,
     pub(super) crumbs: Vec<(String, Url)>,
     pub(super) buttons: Vec<(String, Url)>,
     pub(super) tabs: Vec<(String, Url)>,
-    pub(super) parts: Vec<Markup>,
+    pub(super) parts: Vec<Html>,
     /// After how many seconds the script reloads the parts.
     pub(super) refresh_s: Option<u32>,
 }
@@ -41,7 +41,7 @@ impl Page {
     }
 
     /// A line below the title.
-    pub(crate) fn about(self, about: Markup) -> Self {
+    pub(crate) fn about(self, about: Html) -> Self {
         Self { about, ..self }
     }
 
@@ -78,7 +78,7 @@ impl Page {
     }
 
     /// Adds a part that is only in HTML.
-    pub(crate) fn html(mut self, part: Markup) -> Self {
+    pub(crate) fn html(mut self, part: Html) -> Self {
         self.parts.push(part);
         self
     }
@@ -90,7 +90,7 @@ impl Page {
         self.json(key, content.json).html(html)
     }
 
-    pub(crate) fn notice(self, tone: Tone, text: Markup) -> Self {
+    pub(crate) fn notice(self, tone: Tone, text: Html) -> Self {
         self.html(html! { p.notice.(tone.class()) { (text) } })
     }
 
@@ -106,7 +106,7 @@ impl Page {
         page.html(html! { section.card { header { h2 { (title) } } dl.facts { (list) } } })
     }
 
-    fn labelled(mut self, values: impl IntoIterator<Item = Labelled>) -> (Self, Markup) {
+    fn labelled(mut self, values: impl IntoIterator<Item = Labelled>) -> (Self, Html) {
         let mut items = Vec::new();
         for (key, label, cell) in values {
             items.push(html! { div { dt { (label) } dd { (cell.html) } } });
@@ -148,7 +148,7 @@ impl Page {
     }
 }
 
-pub(crate) fn command_line(command: &str) -> Markup {
+pub(crate) fn command_line(command: &str) -> Html {
     html! {
         .command {
             code { (command) }

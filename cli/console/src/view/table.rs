@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 
 use lean::Sort as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::cell::{Cell, grouped};
@@ -27,7 +27,7 @@ struct Frame {
     key: &'static str,
     title: String,
     columns: Vec<Column>,
-    empty: Markup,
+    empty: Html,
     limit: usize,
 }
 
@@ -93,7 +93,7 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Says what to do next if there are no rows.
-    pub(crate) fn empty(mut self, empty: Markup) -> Self {
+    pub(crate) fn empty(mut self, empty: Html) -> Self {
         self.frame.empty = empty;
         self
     }
@@ -108,7 +108,7 @@ impl<'a, T> Table<'a, T> {
         self.frame.key
     }
 
-    pub(super) fn render(&self, request: &Request<'_>) -> (Value, Markup) {
+    pub(super) fn render(&self, request: &Request<'_>) -> (Value, Html) {
         let name = self.name.as_ref().map(|name| move |row: usize| name(&self.rows[row]));
         let rows = Rows {
             count: self.rows.len(),
@@ -129,7 +129,7 @@ impl Frame {
         format!("{}.{name}", self.key)
     }
 
-    fn render(&self, request: &Request<'_>, rows: &Rows<'_>) -> (Value, Markup) {
+    fn render(&self, request: &Request<'_>, rows: &Rows<'_>) -> (Value, Html) {
         let text = |name| request.params.get(&self.param(name)).unwrap_or_default();
         let (filter, sort) = (text("filter"), text("sort"));
         let limit = text("limit").parse().unwrap_or(self.limit).clamp(1, LIMIT_MAX);
@@ -191,7 +191,7 @@ impl Frame {
         keyed.into_iter().map(|(_, row)| row).collect()
     }
 
-    fn filter_form(&self, request: &Request<'_>, filter: &str) -> Markup {
+    fn filter_form(&self, request: &Request<'_>, filter: &str) -> Html {
         let own = [self.param("filter"), self.param("page"), "done".to_owned()];
         html! {
             form.filter role="search" action=(request.path_url()) {
@@ -206,7 +206,7 @@ impl Frame {
         }
     }
 
-    fn body(&self, request: &Request<'_>, selection: &Selection<'_>, rows: &[Vec<Cell>]) -> Markup {
+    fn body(&self, request: &Request<'_>, selection: &Selection<'_>, rows: &[Vec<Cell>]) -> Html {
         let unsorted = request.url_without(&[&self.param("sort"), &self.param("page")]);
         let heading = |column: &Column| {
             let is_down = selection.sort.strip_prefix('-') == Some(column.key);
@@ -243,7 +243,7 @@ impl Frame {
         }
     }
 
-    fn pager(&self, request: &Request<'_>, selection: &Selection<'_>, total: usize) -> Markup {
+    fn pager(&self, request: &Request<'_>, selection: &Selection<'_>, total: usize) -> Html {
         let (page, pages) = (selection.page, total.div_ceil(selection.limit).max(1));
         let key = self.param("page");
         // The page of a POST is a preview, which a link must request.

@@ -11,8 +11,8 @@ use crate::support::fetched::fetched;
 use crate::support::needs::{Need, chromium, is_left_to_slow_run};
 use crate::support::{process, seccomp};
 
-const PLAYWRIGHT: &str = "playwright-core@1.64.1";
-const AXE: &str = "axe-core@4.14.1";
+const PLAYWRIGHT: &str = "playwright-core@1.66.1";
+const AXE: &str = "axe-core@4.14.2";
 
 /// The test with logins is its short form.
 #[test]

@@ -87,7 +87,7 @@ fn kafka_streams_counts_right_though_it_and_the_broker_are_killed() {
 /// The commands that build a Go program that uses franz-go.
 pub(crate) fn go_program(folder: &Path, name: &str, source: &str) -> Vec<Command> {
     std::fs::write(folder.join("main.go"), source).expect("a writable folder");
-    let module = "module program\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";
+    let module = "module program\n\ngo 1.27\n\nrequire github.com/twmb/franz-go v1.22.6\n";
     std::fs::write(folder.join("go.mod"), module).expect("a writable folder");
     let steps = [&["mod", "tidy"][..], &["build", "-o", name, "."]];
     let go = |arguments: &&[&str]| {

@@ -80,8 +80,8 @@ fn an_unknown_version_of_api_versions_gets_the_known_ones() {
         // A version 0 response: correlation id, UNSUPPORTED_VERSION, a count, and the version
         // ranges.
         assert_eq!(body[..6], [0, 0, 0, 7, 0, 35], "version {version}");
-        let rows: Vec<&[u8]> = body[10..].chunks_exact(6).collect();
-        assert!(rows.contains(&&[0, 18, 0, 0, 0, 5][..]), "version {version}: {rows:?}");
+        let (rows, _) = body[10..].as_chunks();
+        assert!(rows.contains(&[0, 18, 0, 0, 0, 5]), "version {version}: {rows:?}");
     }
     super::assert_unharmed(&mut broker);
 }

@@ -101,7 +101,7 @@ fn franz_go_logs_in() {
     }
     let folder = fetched("franz-go-logins-and-tokens", |folder| {
         fs::write(folder.join("main.go"), include_str!("logins.go")).expect("a writable folder");
-        let module = "module logins\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";
+        let module = "module logins\n\ngo 1.27\n\nrequire github.com/twmb/franz-go v1.22.6\n";
         fs::write(folder.join("go.mod"), module).expect("a writable folder");
         let steps = [&["mod", "tidy"][..], &["build", "-o", "logins", "."]];
         let go = |arguments: &&[&str]| {

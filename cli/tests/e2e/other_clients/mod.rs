@@ -13,7 +13,7 @@ use crate::support::fetched::fetched;
 use crate::support::needs::Need;
 use crate::support::{eventually, process, unique};
 
-const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.1";
+const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.2";
 const KAFKAJS: &str = "kafkajs@2.2.4";
 
 const LIMIT: Duration = Duration::from_secs(120);

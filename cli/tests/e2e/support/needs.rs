@@ -46,7 +46,7 @@ impl Need {
         match self {
             Self::Chromium => available(&chromium(), "--version"),
             Self::Curl => available("curl", "--version"),
-            Self::Go => go_minor().is_some_and(|minor| minor >= 24),
+            Self::Go => go_minor().is_some_and(|minor| minor >= 27),
             Self::Java => ["java", "javac", "mvn"].iter().all(|it| available(it, "-version")),
             Self::Kcat => available("kcat", "-V"),
             Self::Kerberos => super::kdc::is_installed(),
@@ -62,8 +62,11 @@ impl Need {
         match self {
             Self::Chromium => ("Chromium", "Run `apt-get install chromium fonts-liberation`."),
             Self::Curl => ("curl", "Run `apt-get install curl`."),
-            Self::Go => ("Go 1.26 or newer", "Install it from https://go.dev/dl."),
-            Self::Java => ("a JDK and Maven", "Run `apt-get install default-jdk-headless maven`."),
+            Self::Go => ("Go 1.27 or newer", "Install it from https://go.dev/dl."),
+            Self::Java => (
+                "JDK 25 and Maven 3.10",
+                "Install them from https://adoptium.net and https://maven.apache.org.",
+            ),
             Self::Kcat => ("kcat", "Run `apt-get install kcat`."),
             Self::Kerberos => (
                 "MIT Kerberos",
@@ -74,9 +77,9 @@ impl Need {
                 "MinIO",
                 "Run `micromamba create -p ~/.odradek-minio -c conda-forge minio-server`.",
             ),
-            Self::Npm => ("npm", "Run `apt-get install nodejs npm`."),
+            Self::Npm => ("Node.js 26 with npm", "Install it from https://nodejs.org."),
             Self::Promtool => ("promtool", "Run `apt-get install prometheus`."),
-            Self::Python => ("Python with venv", "Run `apt-get install python3-venv`."),
+            Self::Python => ("Python 3.15 with venv", "Install it from https://www.python.org."),
         }
     }
 }

@@ -130,10 +130,8 @@ pub(crate) fn advertised(address: SocketAddr) -> Vec<(i16, i16, i16)> {
     // Correlation id, error code, count, then rows of three numbers.
     let number = |at: usize| i16::from_be_bytes([body[at], body[at + 1]]);
     assert_eq!(number(4), 0, "no error");
-    body[10..]
-        .chunks_exact(6)
-        .enumerate()
-        .map(|(row, _)| {
+    (0..body[10..].len() / 6)
+        .map(|row| {
             let at = 10 + row * 6;
             (number(at), number(at + 2), number(at + 4))
         })

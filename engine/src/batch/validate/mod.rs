@@ -123,7 +123,7 @@ impl Default for ValidateOptions {
 #[derive(Debug, Default)]
 pub struct ValidatedBatches {
     /// The batches in order: exactly one from a client, possibly none from a follower's fetch.
-    pub batches: SmallVec<[AppendBatch; 1]>,
+    pub batches: SmallVec<AppendBatch, 1>,
 }
 
 impl ValidatedBatches {

@@ -44,7 +44,7 @@ pub(in crate::log) struct State {
     /// While no chunk is open, the file's incomplete last block. It is copied to the start of the next chunk.
     pub(super) last: Option<Last>,
     /// Writes that were submitted to the device, in file order.
-    pub(super) in_flight: SmallVec<[WriteInFlight; WRITES_MAX]>,
+    pub(super) in_flight: SmallVec<WriteInFlight, WRITES_MAX>,
     pub(super) through: Through,
 }
 

@@ -32,7 +32,7 @@ impl SharedRate {
             return now;
         }
         let end = |paid_at: u64| Instant::from_nanos(paid_at).max(now) + price;
-        let before = self.paid_at.fetch_update(Relaxed, Relaxed, |at| Some(end(at).as_nanos()));
+        let before = self.paid_at.try_update(Relaxed, Relaxed, |at| Some(end(at).as_nanos()));
         end(before.unwrap_or_else(|at| at))
     }
 }

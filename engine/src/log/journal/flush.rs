@@ -12,8 +12,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use smallvec::smallvec;
-
 use super::format::{FRAME_HEAD_BYTES, HEAD_BYTES, Head};
 use super::frame::Blocks;
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
@@ -81,7 +79,7 @@ impl Journal {
             }
             Next::Frame => {
                 let (frame, sender) = state.send_frame(&self.member().mailbox)?;
-                self.seal(state.writer.as_mut()?, frame, smallvec![sender])
+                self.seal(state.writer.as_mut()?, frame, [sender].into())
             }
         };
         Some((state.file(), blocks, at))

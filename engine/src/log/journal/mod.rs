@@ -234,7 +234,7 @@ struct Half {
 }
 
 /// Under light load a frame has one append, which then needs no allocation.
-type FrameOwners = SmallVec<[(Rc<Appender>, u64); 1]>;
+type FrameOwners = SmallVec<(Rc<Appender>, u64), 1>;
 
 /// A frame in flight.
 struct Sent {

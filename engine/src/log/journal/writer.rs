@@ -37,7 +37,7 @@ pub(super) struct Writer {
 }
 
 /// The cores that have entries in a frame, once for each of their own frames.
-pub(super) type Senders = SmallVec<[Sender; 1]>;
+pub(super) type Senders = SmallVec<Sender, 1>;
 
 /// One half of the journal file. The halves are used in turn, so that one can be freed while the other is
 /// written.

@@ -294,7 +294,7 @@ impl Repairer<'_> {
     /// them. A replaced segment is removed from `old`, because its file stays open until the last reference is dropped.
     async fn refetch_from(
         &self,
-        old: &mut SmallVec<[Rc<Segment>; 2]>,
+        old: &mut SmallVec<Rc<Segment>, 2>,
         (replicas, replica): (&dyn OtherReplicas, usize),
     ) -> Result<bool, LogError> {
         let (cx, truncations) = (&self.log.site.cx, self.log.truncations.get());

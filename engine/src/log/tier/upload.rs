@@ -37,7 +37,7 @@ pub struct SegmentFiles {
     /// The block checksums, in generation 0.
     pub checksums: Vec<u8>,
     /// The segment's own epochs, each with its first offset in it.
-    pub epochs: SmallVec<[(i32, i64); 1]>,
+    pub epochs: SmallVec<(i32, i64), 1>,
 }
 
 impl Log {

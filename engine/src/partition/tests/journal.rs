@@ -162,7 +162,7 @@ fn append_for(world: &Rc<World>, node: NodeId, epoch: i32, time: Duration) -> i6
         let kit = journaled(&rt).await;
         let partition = kit.lead(TopicConfig::default(), epoch).await;
         reported.set(partition.offsets().log_end.0);
-        for tag in 0.. {
+        for tag in 0..u64::MAX {
             let size = [40, 3_000, 50_000, 9_000][tag as usize % 4];
             let last = produce(&partition, batch(tag, 1, size)).await.last;
             reported.set(last.0 + 1);
@@ -209,7 +209,7 @@ fn a_log_that_never_rests_turns_to_the_journal() {
             let producers = (0..6_usize).map(|number| {
                 let (kit, reporter) = (&kit, &reporter);
                 async move {
-                    for tag in 0.. {
+                    for tag in 0..u64::MAX {
                         let size = [40, 3_000, 9_000][(number + tag as usize) % 3];
                         let last = produce(partition, batch(tag, 1, size)).await.last;
                         let commits = kit.cx.metrics.journal_commits.get();

@@ -306,7 +306,7 @@ impl RemoteRead<'_> {
         &self,
         search: &mut Search,
         deadline: Instant,
-    ) -> Result<Option<(BatchHeader, SmallVec<[Slice; 4]>)>, ReadError> {
+    ) -> Result<Option<(BatchHeader, SmallVec<Slice, 4>)>, ReadError> {
         let tier = self.tier_to_read()?;
         loop {
             self.partition.check_open()?;

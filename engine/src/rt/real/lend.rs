@@ -128,7 +128,7 @@ impl Pipe {
         }
         let Staging { buf, used, .. } = &mut *staging;
         let mut room: &mut [u8] = &mut buf[*used..];
-        let mut vectors = SmallVec::<[IoSliceRaw<'_>; 64]>::new();
+        let mut vectors = SmallVec::<IoSliceRaw<'_>, 64>::new();
         for piece in run {
             let bytes: &[u8] = match piece {
                 OutgoingPiece::Lent(lent) => lent.taken(),

@@ -466,7 +466,7 @@ impl Drop for Stream {
 }
 
 #[inline]
-fn vectors<'a>(bufs: impl IntoIterator<Item = &'a [u8]>) -> SmallVec<[libc::iovec; 8]> {
+fn vectors<'a>(bufs: impl IntoIterator<Item = &'a [u8]>) -> SmallVec<libc::iovec, 8> {
     let bufs = bufs.into_iter().filter(|b| !b.is_empty());
     bufs.map(|b| libc::iovec { iov_base: b.as_ptr().cast_mut().cast(), iov_len: b.len() }).collect()
 }

@@ -31,7 +31,7 @@ pub(super) struct Cursor {
 
 #[derive(Default)]
 pub(super) struct Cursors {
-    of_logs: SortedMap<LogKey, SmallVec<[Cursor; 1]>>,
+    of_logs: SortedMap<LogKey, SmallVec<Cursor, 1>>,
     /// The number of cursors in recent use, which share the memory.
     active: u64,
 }

@@ -40,7 +40,7 @@ pub(crate) enum Outcome {
 
 /// Whole batches of one segment.
 pub(crate) struct RemoteBatches {
-    pub(crate) slices: SmallVec<[Slice; 4]>,
+    pub(crate) slices: SmallVec<Slice, 4>,
     pub(crate) bytes: usize,
     /// The offset after the last batch.
     pub(crate) until: i64,
@@ -69,7 +69,7 @@ struct Wanted {
 }
 
 /// A batch that a search has found: its header and its bytes.
-type FoundBatch = (BatchHeader, SmallVec<[Slice; 4]>);
+type FoundBatch = (BatchHeader, SmallVec<Slice, 4>);
 
 impl Search {
     pub(crate) fn new(segment: RemoteSegment, from: i64, at_ms: i64) -> Self {
@@ -130,7 +130,7 @@ impl<'a> Lookup<'a> {
         if until > cursor.next {
             cursor.recent_bytes += bytes as u64;
         }
-        (cursor.next, cursor.at_next) = (until, Some(next).filter(|_| cursor.segment == segment.1));
+        (cursor.next, cursor.at_next) = (until, (cursor.segment == segment.1).then_some(next));
     }
 
     /// The next batch that matches the search, and its bytes; `None` at the segment's end.

@@ -19,7 +19,7 @@ pub(super) struct Part {
     pub(super) checked: Range<u64>,
 }
 
-pub(super) type Parts = SmallVec<[Part; 4]>;
+pub(super) type Parts = SmallVec<Part, 4>;
 
 /// Why there is no next batch.
 pub(super) enum Stop {
@@ -87,7 +87,7 @@ impl<'a> Walk<'a> {
         };
     }
 
-    pub(super) fn slices(&self, range: Range<u64>) -> SmallVec<[Slice; 4]> {
+    pub(super) fn slices(&self, range: Range<u64>) -> SmallVec<Slice, 4> {
         self.pieces(range).map(|(part, range)| part.bytes.slice(range)).collect()
     }
 

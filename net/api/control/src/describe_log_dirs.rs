@@ -153,7 +153,7 @@ impl Serve<ApiCore, ControlApis> for DescribeLogDirs {
             let (mut replicas, mut pace) = (Vec::new(), core.rt.pace());
             for (key, partition) in core.partitions.each_open() {
                 // The partition is released before the yield, so that it can move to another core.
-                let wanted = Some(partition).filter(|_| is_wanted(&key));
+                let wanted = is_wanted(&key).then_some(partition);
                 replicas.extend(wanted.into_iter().flat_map(|partition| describe(key, partition)));
                 pace.visit(1).await;
             }

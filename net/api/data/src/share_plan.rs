@@ -127,7 +127,7 @@ impl Plan {
             match cx.location(key.topic, key.partition.0) {
                 Err(code) => slot.fail(code),
                 Ok((key, location)) => {
-                    slot.core = Some(location.core).filter(|_| slot.fetches());
+                    slot.core = slot.fetches().then_some(location.core);
                     if only.is_none_or(|core| core == location.core) {
                         scatter.add(location.core, at, slot.take_part(key));
                     }

@@ -305,7 +305,7 @@ impl Locations {
     /// Chooses a new directory for a partition whose directory is gone and whose records another
     /// broker has, or an operator has given up.
     pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
-        let dir = Some(self.choose(key)).filter(|_| self.failed.is_empty())?;
+        let dir = self.failed.is_empty().then(|| self.choose(key))?;
         self.moved(key, dir).map(|_| dir)
     }
 

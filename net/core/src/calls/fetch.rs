@@ -105,7 +105,7 @@ pub type FetchedParts = Parts<Result<PartitionRead, ErrorCode>>;
 /// The state of a partition, and the records read from it.
 #[derive(Debug, Default)]
 pub struct PartitionRead {
-    pub slices: SmallVec<[Slice; 4]>,
+    pub slices: SmallVec<Slice, 4>,
     /// The total size of the record slices.
     pub bytes: usize,
     /// Bytes available to read, as found by the check.

@@ -102,7 +102,7 @@ use self::transactions::{
 
 /// The parts of a client's request that one core serves. Usually there is one, which needs no
 /// allocation.
-pub type Parts<T> = SmallVec<[T; 1]>;
+pub type Parts<T> = SmallVec<T, 1>;
 
 /// A request from one core to another.
 pub trait Call: Sized + 'static {

@@ -49,7 +49,7 @@ pub struct MetadataLogRead {
 /// What a fetch of the metadata log returns.
 pub enum MetadataFound {
     /// Batches from the fetch offset on; empty if the replica has caught up.
-    Records(SmallVec<[Slice; 4]>),
+    Records(SmallVec<Slice, 4>),
     /// The replica's log diverges from the local log, and must be truncated to this point.
     Diverging(EpochEnd),
     /// The requested offset is only available in this snapshot.

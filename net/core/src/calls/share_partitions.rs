@@ -67,7 +67,7 @@ impl SessionCount {
     /// Counts another session, unless there are `max` already.
     pub fn admit(&self, max: usize) -> Option<SessionSlot> {
         let one_more = |count| (count < max).then_some(count + 1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(SessionSlot(Arc::clone(&self.0)))
     }
 }

@@ -217,7 +217,7 @@ impl Budget {
     /// Grants the waiting reservations in order, for as long as the node has the bytes.
     #[inline(never)]
     fn grant(&self) {
-        let mut woken = SmallVec::<[Waker; 4]>::new();
+        let mut woken = SmallVec::<Waker, 4>::new();
         let mut line = self.line.borrow_mut();
         let first = line.len() - self.waits.count();
         for at in first..line.len() {

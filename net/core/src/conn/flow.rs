@@ -448,7 +448,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
 
     /// Sends every response that is ready, and returns their bytes.
     async fn send_responses(&mut self) -> Result<usize, CloseReason> {
-        let mut responses = SmallVec::<[Response; IN_FLIGHT_MAX]>::new();
+        let mut responses = SmallVec::<Response, IN_FLIGHT_MAX>::new();
         let mut bytes = 0;
         let mut close = None;
         while bytes < RESPONSE_BYTES && close.is_none() {

@@ -100,9 +100,9 @@ struct Body {
 /// placeholder (a token) where each run belongs.
 #[derive(Debug, Default)]
 pub struct Records {
-    slices: SmallVec<[Slice; 2]>,
+    slices: SmallVec<Slice, 2>,
     /// Where each run ends in `slices`.
-    ends: SmallVec<[usize; 1]>,
+    ends: SmallVec<usize, 1>,
 }
 
 impl Reply {

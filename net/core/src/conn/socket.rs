@@ -296,7 +296,7 @@ impl TlsSocket {
     }
 
     async fn send(&self, pieces: &[OutgoingPiece<'_>]) -> io::Result<()> {
-        let mut slices = SmallVec::<[IoSlice<'_>; 8]>::new();
+        let mut slices = SmallVec::<IoSlice<'_>, 8>::new();
         slices.extend(
             pieces.iter().map(OutgoingPiece::bytes).filter(|it| !it.is_empty()).map(IoSlice::new),
         );

@@ -10,7 +10,7 @@ use crate::core::budgets::{BudgetId, largest_users};
 /// Checks the timeouts of all connections of the core once per tick, forever.
 pub async fn sweep(core: Rc<ConnCore>) {
     let timeouts = Timeouts::new(&core.node.config);
-    for ticks in 1_u64.. {
+    for ticks in 1..u64::MAX {
         core.rt.sleep(TICK).await;
         let wanted = core.memory.budgets().filter(|budget| budget.is_wanted());
         let wanted = wanted.fold(BudgetSet::NONE, |set, budget| set.with(budget.id()));

@@ -24,7 +24,7 @@ pub(super) fn try_send(
     if let Some(reason) = watch.killed() {
         return Err(reason);
     }
-    let mut bufs = SmallVec::<[IoSlice<'_>; USUAL_BUFS]>::new();
+    let mut bufs = SmallVec::<IoSlice<'_>, USUAL_BUFS>::new();
     for response in responses {
         response.pieces().for_each(|piece| bufs.push(IoSlice::new(piece.bytes())));
     }
@@ -85,7 +85,7 @@ pub(crate) async fn send(
 
 #[derive(Default)]
 struct Piece<'a> {
-    bufs: SmallVec<[OutgoingPiece<'a>; 8]>,
+    bufs: SmallVec<OutgoingPiece<'a>, 8>,
     len: usize,
 }
 

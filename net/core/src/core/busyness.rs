@@ -64,7 +64,7 @@ impl CpuUsage {
         let one_more = |arrivals| (arrivals < ARRIVALS_MAX).then_some(arrivals + 1);
         !to.is_closed.load(Relaxed)
             && to.percent.load(Relaxed) <= limit
-            && to.arrivals.fetch_update(Relaxed, Relaxed, one_more).is_ok()
+            && to.arrivals.try_update(Relaxed, Relaxed, one_more).is_ok()
     }
 }
 

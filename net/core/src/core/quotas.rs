@@ -105,7 +105,7 @@ impl Account {
     pub fn charge(&self, now: Instant, cost: Duration) -> Duration {
         let charged = |even_at| (Instant::from_nanos(even_at).max(now) + cost).as_nanos();
         let (store, load) = (Ordering::Relaxed, Ordering::Relaxed);
-        let before = self.even_at.fetch_update(store, load, |at| Some(charged(at)));
+        let before = self.even_at.try_update(store, load, |at| Some(charged(at)));
         Instant::from_nanos(charged(before.unwrap_or_default())).since(now)
     }
 }

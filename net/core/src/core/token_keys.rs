@@ -304,8 +304,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
         thread::spawn(move || {
-            for count in 1.. {
-                let (mut stream, _) = listener.accept().expect("a client");
+            for (count, stream) in (1..).zip(listener.incoming()) {
+                let mut stream = stream.expect("a client");
                 let _ = stream.read(&mut [0; 4096]).expect("a request");
                 let response = format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
                 stream.write_all(response.as_bytes()).expect("sent");

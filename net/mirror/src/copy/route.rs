@@ -34,7 +34,7 @@ pub(super) async fn run(cx: Cx) {
         let is_known = cx.mirror.borrow().source_cluster_id.is_some();
         let due = cx.lookups.borrow().next().filter(|_| is_known);
         if due.is_none_or(|due| due > cx.now()) {
-            let refresh_at = Some(refresh_at).filter(|_| !cx.links.borrow().is_empty());
+            let refresh_at = (!cx.links.borrow().is_empty()).then_some(refresh_at);
             wait(&cx.core.rt, &cx.lookups_changed, due.into_iter().chain(refresh_at).min()).await;
             continue;
         }

@@ -442,11 +442,10 @@ fn a_log_directory_that_fails_takes_nothing_with_it() {
         assert!(on_b.contains(&true) && on_b.contains(&false), "{on_b:?}");
 
         node.world.kill_disk(node.node, Path::new("/b"));
-        let expected: Vec<ErrorCode> = on_b
+        let result: Vec<ErrorCode> = on_b
             .iter()
             .map(|on_b| if *on_b { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE })
             .collect();
-        let result = expected.clone();
         node.run(|rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
             assert_eq!(outcomes(&mut client, 6).await, result, "the logs have failed");

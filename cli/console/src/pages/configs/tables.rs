@@ -2,7 +2,7 @@
 
 use client::configs::{Entry, Resource, Source};
 use lean::Sort as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::values::{Difference, Values};
 use crate::request::Request;
@@ -97,7 +97,7 @@ fn value(name: &str, value: Option<&str>) -> Cell {
 }
 
 /// Documentation marks code with backticks.
-fn with_code(text: &str) -> Markup {
+fn with_code(text: &str) -> Html {
     let text = cell::shown(text);
     let parts = text.split('`').zip([false, true].into_iter().cycle());
     html! { @for (part, is_code) in parts { @if is_code { code { (part) } } @else { (part) } } }

@@ -148,7 +148,7 @@ fn throttle_form<'a>(request: &'a Request<'a>) -> Form<'a> {
 }
 
 /// The form inside a preview, which leads to another preview.
-fn options(form: Form<'_>) -> maud::Markup {
+fn options(form: Form<'_>) -> maud::Html {
     form.hidden("preview", true).for_query()
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use anyhow::{Result, bail};
 use lean::Sort as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::{count, size};
 use serde_json::json;
 
@@ -89,7 +89,7 @@ struct Style {
     hot_spot: Option<(i32, Option<i32>)>,
 }
 
-pub(super) fn picture(cores: &[Core<'_>], area: Area) -> Markup {
+pub(super) fn picture(cores: &[Core<'_>], area: Area) -> Html {
     let busiest = Busiest::of(cores);
     let style = Style {
         area,
@@ -106,7 +106,7 @@ pub(super) fn picture(cores: &[Core<'_>], area: Area) -> Markup {
     }
 }
 
-fn broker(cores: &[Core<'_>], style: &Style) -> Markup {
+fn broker(cores: &[Core<'_>], style: &Style) -> Html {
     let node = cores.first().map_or(-1, |it| it.node);
     let replicas =
         count(cores.iter().map(|it| it.replicas.len()).sum::<usize>(), "replica", "replicas");
@@ -122,7 +122,7 @@ fn broker(cores: &[Core<'_>], style: &Style) -> Markup {
     }
 }
 
-fn core_box(core: &Core<'_>, style: &Style) -> Markup {
+fn core_box(core: &Core<'_>, style: &Style) -> Html {
     let is_hot = style.hot_spot == Some((core.node, core.core));
     let tiles = tiles(core, style);
     let weights: Vec<f64> = tiles.iter().map(|it| it.weight).collect();
@@ -182,7 +182,7 @@ fn tiles<'a>(core: &'a Core<'a>, style: &Style) -> Vec<Tile<'a>> {
     tiles
 }
 
-fn draw(tile: &Tile<'_>, place: Rect, scale: Scale) -> Markup {
+fn draw(tile: &Tile<'_>, place: Rect, scale: Scale) -> Html {
     let (all, first) = (&tile.replicas, tile.replicas[0]);
     let level = scale.level(all.iter().filter_map(|it| it.traffic).max().unwrap_or(0));
     let letters = ((place.width - 8.0) / LETTER_WIDTH) as usize;
@@ -234,7 +234,7 @@ fn label(replica: &Replica<'_>, letters: usize) -> Option<String> {
     Some(format!("{}…{index}", whole.chars().take(kept).collect::<String>()))
 }
 
-fn legend(style: &Style, has_traffic: bool) -> Markup {
+fn legend(style: &Style, has_traffic: bool) -> Html {
     let area = if style.area == Area::Size { "size" } else { "traffic" };
     html! {
         .map-legend {

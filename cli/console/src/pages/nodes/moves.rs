@@ -3,7 +3,7 @@
 use anyhow::Result;
 use client::executor::Operator;
 use client::times::now_ms;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::status::screen::lowest_throttle;
 use operations::words::span;
 use serde_json::{Value, json};
@@ -100,7 +100,7 @@ fn percent(left: Option<i64>, whole: Option<i64>) -> Option<usize> {
     Some((100.0 - left as f64 * 100.0 / whole as f64) as usize)
 }
 
-fn bar(percent: usize) -> Markup {
+fn bar(percent: usize) -> Html {
     html! { progress max="100" value=(percent) aria-label="Copied" { (percent) " %" } }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use lean::Sort as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::size;
 use serde_json::{Value, json};
 use wire::msg::describe_facts::{BusyPartition, CoreLoad, DriveLoad, LoadFacts};
@@ -63,7 +63,7 @@ pub(super) fn meter(percent: Option<i64>) -> Cell {
 }
 
 /// Names a core that has nearly no time left. A core that polls always looks like that.
-fn warning(load: &LoadFacts) -> Option<Markup> {
+fn warning(load: &LoadFacts) -> Option<Html> {
     let known =
         || load.cores.iter().enumerate().filter_map(|(id, it)| Some((percent(it)?, id, it)));
     let (highest, id, core) = known().max_by_key(|it| (it.0, Reverse(it.1)))?;
@@ -83,7 +83,7 @@ fn warning(load: &LoadFacts) -> Option<Markup> {
 }
 
 /// All cores in their order, so that an uneven load shows at a glance however many they are.
-fn picture(load: &LoadFacts) -> Markup {
+fn picture(load: &LoadFacts) -> Html {
     html! {
         section.card #uses {
             header { h2 { "CPU use of each core" } }
@@ -175,7 +175,7 @@ fn partitions(core: &CoreLoad) -> Cell {
     Cell::new(json.collect::<Value>(), html)
 }
 
-fn link(partition: &BusyPartition) -> Markup {
+fn link(partition: &BusyPartition) -> Html {
     let BusyPartition { topic, partition, .. } = partition;
     html! { a href=(Url::topic(topic)) { (shown(topic)) "-" (partition) } }
 }

@@ -1,6 +1,6 @@
 //! The status's problems: one entry for each cause, with links, and commands that can be copied.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::status::LAST_RESORT;
 use serde_json::Value;
 
@@ -20,18 +20,18 @@ enum Part<'a> {
     LastResort(&'a str),
 }
 
-pub(crate) fn card(request: &Request<'_>, status: &Value) -> Markup {
+pub(crate) fn card(request: &Request<'_>, status: &Value) -> Html {
     listed(request, status, &by_cause(items(&status["problems"])))
 }
 
 /// The problems that come from one node's absence.
-pub(crate) fn of_node(request: &Request<'_>, status: &Value, id: i32) -> Markup {
+pub(crate) fn of_node(request: &Request<'_>, status: &Value, id: i32) -> Html {
     let mut entries = by_cause(items(&status["problems"]));
     entries.retain(|related| related[0]["absent_node"] == id);
     listed(request, status, &entries)
 }
 
-fn listed(request: &Request<'_>, status: &Value, entries: &[Vec<&Value>]) -> Markup {
+fn listed(request: &Request<'_>, status: &Value, entries: &[Vec<&Value>]) -> Html {
     let problems = items(&status["problems"]);
     html! {
         section.card #problems hidden[entries.is_empty()] {
@@ -59,7 +59,7 @@ fn by_cause(problems: &[Value]) -> Vec<Vec<&Value>> {
     entries
 }
 
-fn entry(request: &Request<'_>, status: &Value, related: &[&Value]) -> Markup {
+fn entry(request: &Request<'_>, status: &Value, related: &[&Value]) -> Html {
     let (level, mut effects) = (&related[0]["level"], related.to_vec());
     // The node's own problem is the one without topics.
     let own = related.iter().position(|it| items(&it["topics"]).is_empty());
@@ -98,7 +98,7 @@ fn targets(status: &Value, problem: &Value) -> Vec<(String, Url)> {
 }
 
 /// A problem's sentence, with a link for each of its [`targets`].
-fn linked(status: &Value, problem: &Value) -> Markup {
+fn linked(status: &Value, problem: &Value) -> Html {
     let (whole, targets) = (sentence(text(&problem["text"])), targets(status, problem));
     let (mut rest, mut parts) = (whole.as_str(), Vec::new());
     while !rest.is_empty() {
@@ -119,7 +119,7 @@ fn linked(status: &Value, problem: &Value) -> Markup {
 
 /// The first remedy is the mildest, and stands out. Each command stays below the words that lead to it, and a
 /// last resort gets no button.
-fn fix(request: &Request<'_>, problem: &Value) -> Markup {
+fn fix(request: &Request<'_>, problem: &Value) -> Html {
     let (whole, group) = (format!("Fix: {}", text(&problem["fix"])), problem["group"].as_str());
     // A group's name ends its fix. Any client can choose it, so it is never parsed.
     let own = whole.split_once(" -- ").filter(|_| group.is_some()).map_or(&*whole, |it| it.0);

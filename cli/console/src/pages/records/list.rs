@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use lean::SortedMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::{size, some};
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ fn is_tail(request: &Request<'_>, query: &Query) -> bool {
     request.params.flag("tail") && query.start == Start::Newest
 }
 
-fn form(request: &Request<'_>) -> Markup {
+fn form(request: &Request<'_>) -> Html {
     let mut form = Form::new(request, "Find");
     for name in ["limit", "key_encoding"] {
         if let Some(value) = request.params.get(name) {
@@ -211,7 +211,7 @@ impl Found {
         })
     }
 
-    fn notices(&self, request: &Request<'_>) -> Vec<Markup> {
+    fn notices(&self, request: &Request<'_>) -> Vec<Html> {
         let mut notices = Vec::new();
         if let (Start::Offset(offset @ 1..), [lane]) = (&self.query.start, &self.lanes[..])
             && *offset < lane.log.start
@@ -241,7 +241,7 @@ impl Found {
     }
 
     /// Where the key was searched, with a link to the other choice.
-    fn key_notice(&self, request: &Request<'_>) -> Option<Markup> {
+    fn key_notice(&self, request: &Request<'_>) -> Option<Html> {
         let url = request.url_without(&["key_in", "first_partition", "before", "after"]);
         if let Some(partitions) = self.key_partitions() {
             return Some(html! {
@@ -258,7 +258,7 @@ impl Found {
         })
     }
 
-    fn empty(&self, request: &Request<'_>, topic: &str) -> Markup {
+    fn empty(&self, request: &Request<'_>, topic: &str) -> Html {
         html! {
             @if self.key_partitions().is_none() && self.lanes.iter().all(|it| it.log.is_empty()) {
                 p.empty {
@@ -274,7 +274,7 @@ impl Found {
         }
     }
 
-    fn pager(&self, request: &Request<'_>, before: &str, after: &str) -> Markup {
+    fn pager(&self, request: &Request<'_>, before: &str, after: &str) -> Html {
         let (left, is_backward) = (self.offsets_left(), self.scan.is_backward);
         let has_skipped =
             self.lanes.iter().any(|it| it.beyond(it.begin) < it.log.end - it.log.start);

@@ -1,7 +1,7 @@
 //! The page of one record.
 
 use anyhow::{Result, bail};
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::size;
 
 use super::log::Log;
@@ -110,7 +110,7 @@ fn card(
     field: Option<&Field>,
     decoded: Option<&Decoded>,
     view: Option<&str>,
-) -> Markup {
+) -> Html {
     let Some(field) = field.filter(|it| it.size > 0 || decoded.is_some()) else {
         let text = match (field, name) {
             (Some(_), _) => "It is empty: it has no bytes, but is not null.",

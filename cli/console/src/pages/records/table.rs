@@ -1,13 +1,13 @@
 //! The table of records, with the start of each.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::row::Row;
 use super::value;
 use crate::url::Url;
 use crate::view::cell;
 
-pub(super) fn table(topic: &str, rows: &[Row]) -> Markup {
+pub(super) fn table(topic: &str, rows: &[Row]) -> Html {
     html! {
         .scroll { table.records {
             thead { tr {
@@ -26,7 +26,7 @@ pub(super) fn table(topic: &str, rows: &[Row]) -> Markup {
     }
 }
 
-fn content(row: &Row) -> Markup {
+fn content(row: &Row) -> Html {
     html! {
         @if let Some(error) = &row.error {
             td colspan="2" { span.badge.bad { "unreadable" } " " (cell::shown(error)) }

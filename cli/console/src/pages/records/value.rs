@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use operations::words::{printable, size};
 
 use super::row::{Field, State};
@@ -24,7 +24,7 @@ pub(super) fn text_of(field: &Field, most: usize) -> Option<&str> {
 }
 
 /// A field on one line.
-pub(super) fn brief(field: Option<&Field>) -> Markup {
+pub(super) fn brief(field: Option<&Field>) -> Html {
     let Some(field) = field else { return html! { span.faint { "null" } } };
     let (shown, most, kind) = match text_of(field, LINE_BYTES) {
         Some(text) => (printable(text), text.len(), None),
@@ -39,7 +39,7 @@ pub(super) fn brief(field: Option<&Field>) -> Markup {
 }
 
 /// A key or a value in a list: as JSON if it is decoded, and else its bytes.
-pub(super) fn listed(field: Option<&Field>, decoded: Option<&Decoded>) -> Markup {
+pub(super) fn listed(field: Option<&Field>, decoded: Option<&Decoded>) -> Html {
     html! {
         @if let Some(json) = decoded.and_then(Decoded::text) { span.bytes { (printable(json)) } }
         @else { (brief(field)) }

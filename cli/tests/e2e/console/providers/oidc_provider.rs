@@ -11,7 +11,7 @@ use crate::support::fetched::fetched;
 use crate::support::needs::Need;
 use crate::support::process::Running;
 
-const PACKAGE: &str = "oidc-provider@9.16.1";
+const PACKAGE: &str = "oidc-provider@9.17.0";
 /// The test waits twice for a token to end.
 const LIFETIME_S: u32 = 4;
 

@@ -57,8 +57,7 @@ pub(super) fn node() -> Command {
     command
 }
 
-/// 3.37 needs Node.js 22.
-const AZURITE: &str = "azurite@3.35.0";
+const AZURITE: &str = "azurite@3.38.0";
 
 pub(super) const KEY: &str = "testkey";
 /// The secret of that key for MinIO, and an access token for the mock of GCS.

@@ -112,7 +112,7 @@ impl Plan {
     #[cold]
     fn check_idle_part(&self, cx: &Cx, found: &[Result<PartitionRead, ErrorCode>], part: WaitPart) {
         let (bound, from_followers) = (self.bound, self.from_followers);
-        let wait = FetchWait { parts: Parts::from_buf([part]), bound, from_followers, need: 1 };
+        let wait = FetchWait { parts: Parts::from([part]), bound, from_followers, need: 1 };
         let expected = self.waits(found, |_| false);
         assert_eq!(expected[..], [(cx.core.id(), wait)], "the general wait differs for {cx:?}");
         assert!(takes_any(&part), "the general wait outlasts the first record for {cx:?}");
@@ -149,7 +149,7 @@ impl Plan {
             match cores.iter_mut().find(|(known, _)| *known == core) {
                 Some((_, wait)) => wait.parts.push(part),
                 None => {
-                    let mut parts = Parts::from_buf([part]);
+                    let mut parts = Parts::from([part]);
                     if self.slots.len() > 1 && self.is_all_on(core) {
                         parts.reserve_exact(self.slots.len() - 1);
                     }

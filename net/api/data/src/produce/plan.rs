@@ -38,7 +38,7 @@ pub(super) struct Plan {
 /// A topic as the request names it.
 pub(super) struct PlannedTopic {
     /// A copy of the name, because the response needs it after the frame is freed.
-    name: SmallVec<[u8; 48]>,
+    name: SmallVec<u8, 48>,
     pub(super) id: Uuid,
     pub(super) parts: Range<usize>,
 }
@@ -110,7 +110,7 @@ impl Plan {
             None => cx.with_topic(name, id, BY_ID, |it| (it.id, is_internal(&it.name))),
         };
         let (first, count) = (self.parts.len(), partitions.len());
-        let name = SmallVec::from_slice(name.as_bytes());
+        let name = SmallVec::from(name.as_bytes());
         self.topics.push(PlannedTopic { name, id, parts: first..first + count });
         if count > 1 {
             self.parts.reserve(count);

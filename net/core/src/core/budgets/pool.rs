@@ -59,7 +59,7 @@ impl Pool {
     pub fn try_borrow(&self, least: usize, most: usize) -> Option<usize> {
         let share = |lent: usize| most.max(least).min(self.limit.saturating_sub(lent));
         let more = |lent: usize| (share(lent) >= least).then(|| lent + share(lent));
-        self.lent.fetch_update(Relaxed, Relaxed, more).ok().map(share)
+        self.lent.try_update(Relaxed, Relaxed, more).ok().map(share)
     }
 
     /// Borrows even beyond the limit, for memory that is in use already.
