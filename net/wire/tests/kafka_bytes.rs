@@ -1,6 +1,6 @@
 //! Compares with bytes that Kafka's own codec accepted and reproduced: all metadata, control
-//! and group records in all versions, and the request and response versions that `oracle.rs` cannot
-//! check. Those that Kafka 4.3.1 lacks, and all of share and streams groups, were checked with 4.4.0.
+//! and group records in all versions, and the newest versions of requests and responses.
+//! Those that Kafka 4.3.1 lacks, and all of share and streams groups, were checked with 4.4.0.
 //!
 //! To make the fixture, print candidates and keep those that Kafka agrees with. The completeness
 //! test prints the missing ones, so empty the fixture to get all:
@@ -140,9 +140,7 @@ fn declared() -> impl Iterator<Item = (&'static str, i16, WireVersion, Shape)> {
         control::<VotersRecord>(),
     ];
     let at = |version| WireVersion { version, flexible: true };
-    let is_kafkas = |api: ApiKey| api.key() < ApiKey::DescribeFacts.key();
-    let newest = support::AHEAD.iter().copied().filter(move |(api, _)| is_kafkas(*api));
-    let newest = newest.flat_map(move |(api, version)| {
+    let newest = support::NEWEST.iter().flat_map(move |&(api, version)| {
         [
             ("request", api.key(), at(version), AnyRequest::shape(api)),
             ("response", api.key(), at(version), AnyResponse::shape(api)),

@@ -2,8 +2,7 @@
 //! Kafka's own message definitions: on bytes in both directions, on field names, and on the
 //! defaults of fields that a version lacks.
 //!
-//! That crate implements Kafka 4.1, so [`AHEAD`] lists the versions that it cannot check.
-//! `kafka_bytes.rs` checks those, and the metadata records, against Kafka's own codec.
+//! That crate implements Kafka 4.4. `kafka_bytes.rs` checks the metadata records against Kafka's own codec.
 
 // Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
@@ -12,27 +11,17 @@ mod support;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as OracleKey, RequestKind, ResponseKind};
-use support::AHEAD;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::msg::{AnyRequest, AnyResponse};
 use wire::schema::WireVersion;
 use wire::writer::Writer;
 
-/// The versions of [`AHEAD`] that the reference crate claims to have, although they were unstable in Kafka
-/// 4.1.
-const CLAIMED: &[(ApiKey, i16)] = &[(ApiKey::OffsetCommit, 10), (ApiKey::OffsetFetch, 10)];
-
 /// Fields that only one side has; they are at their defaults in all shared versions. We lack InitProducerId
-/// 6, which is unstable in Kafka 4.3, and the reference crate lacks the versions of [`AHEAD`].
+/// 6, which is unstable in Kafka 4.4, and the reference crate lacks Odradek's own tagged fields.
 const ONE_SIDED: &[&str] = &[
     ",enable_2_pc:false,keep_prepared_txn:false",
     ",ongoing_txn_producer_id:-1,ongoing_txn_producer_epoch:-1",
-    ",is_cordoned:false",
-    ",transaction_version:0",
-    ",topic_id:[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0]",
-    ",cordoned_log_dirs:None",
-    ",ack_when_committed:true",
     ",synced_offset:-1",
     ",takes_synced:false",
     ",to_log_end:false,is_repair:false",
@@ -45,17 +34,10 @@ const ONE_SIDED: &[&str] = &[
     ",capabilities:[]",
     ",client_groups:[],is_audited:false",
     ",scrub:[],discard_damaged:[]",
-    ",cluster_id:None,node_id:-1",
     ",expected_cluster_id:None,expected_node_id:-1,called_host:None",
     ",node_id:-1,has_other_host:false",
     ",probed:None",
     ",unreached_by:None,is_unreachable:false",
-    ",error_message:None",
-    ",share_acquire_mode:0",
-    ",is_renew_ack:false",
-    ",acquisition_lock_timeout_ms:0",
-    ",delivery_complete_count:-1",
-    ",lag:-1",
     ",partition_max_bytes:0",
 ];
 
@@ -69,20 +51,17 @@ fn cases() -> Vec<(ApiKey, WireVersion, bool)> {
         for version in api.versions() {
             let at = WireVersion { version, flexible: api.is_flexible(version) };
             let known = theirs.as_ref().is_ok_and(|it| it.min <= version && version <= it.max);
-            cases.push((*api, at, known && !CLAIMED.contains(&(*api, version))));
+            cases.push((*api, at, known));
         }
     }
     cases
 }
 
 #[test]
-fn the_oracle_judges_all_but_the_newest_versions() {
-    let ahead: Vec<_> = cases()
-        .into_iter()
-        .filter(|(.., judged)| !judged)
-        .map(|(api, at, _)| (api, at.version))
-        .collect();
-    assert_eq!(ahead, AHEAD);
+fn the_oracle_judges_all_of_kafkas_apis() {
+    for (api, at, judged) in cases() {
+        assert_eq!(judged, api.key() < ApiKey::DescribeFacts.key(), "{api} v{}", at.version);
+    }
 }
 
 /// A macro, because our messages and the reference crate's have the same shape but no common trait.
@@ -130,7 +109,9 @@ fn responses_agree() {
 fn fields(message: &impl std::fmt::Debug) -> String {
     let text = format!("{message:?}").replace(", unknown_tagged_fields: {}", "");
     let text = text.replace("unknown_tagged_fields: {}", "");
-    // Names that differ: `match` is a Rust keyword, and the reference crate splits `kraft` into two words.
+    // Names that differ: `match` is a Rust keyword, the reference crate splits `kraft` into two words, and Kafka 4.4
+    // has a longer name for TxnOffsetCommit's generation.
+    let text = text.replace(" generation_id_or_member_epoch: ", " generation_id: ");
     let text = text.replace(" match_: ", " _match: ");
     let text = text.replace(" kraft_version_feature: ", " k_raft_version_feature: ");
     let mut out = String::new();
@@ -177,7 +158,7 @@ fn fields(message: &impl std::fmt::Debug) -> String {
         let bytes = numbers.split_terminator(',').map(|it| it.parse::<i16>().unwrap() as u8);
         format!("acknowledge_types:{:?}", bytes.collect::<Vec<_>>())
     });
-    // ShareFetch's records were nullable in Kafka 4.1. A null still differs from an empty list.
+    // The reference crate lets ShareFetch's records be null. A null still differs from an empty list.
     let out = rewrite(&out, ",records:Some([", "])", |bytes| format!(",records:[{bytes}]"));
     ONE_SIDED.iter().fold(out, |out, field| out.replace(field, ""))
 }

@@ -23,8 +23,8 @@ use wire::record::group::{
 use wire::schema::{Shape, Spec, StructShape, Value, WireVersion};
 use wire::writer::Writer;
 
-/// Versions of Kafka 4.2 to 4.4, and Odradek's own APIs, which the reference crate (`kafka-protocol`) lacks.
-pub const AHEAD: &[(ApiKey, i16)] = &[
+/// The versions that Kafka 4.2 to 4.4 have added.
+pub const NEWEST: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
     (ApiKey::OffsetFetch, 10),
@@ -46,16 +46,6 @@ pub const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::DescribeShareGroupOffsets, 1),
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, 0),
     (ApiKey::UnregisterController, 0),
-    (ApiKey::DescribeFacts, 0),
-    (ApiKey::JoinCluster, 0),
-    (ApiKey::ShareInspect, 0),
-    (ApiKey::ManageTier, 0),
-    (ApiKey::RestoreMetadata, 0),
-    (ApiKey::SchemaRegistry, 0),
-    (ApiKey::AppendSchemas, 0),
-    (ApiKey::AlterMirror, 0),
-    (ApiKey::ReportMirror, 0),
-    (ApiKey::CopyGroups, 0),
 ];
 
 /// A SplitMix64 generator. A failing test prints the seed, which is enough to reproduce it.
