@@ -1,9 +1,13 @@
 //! HTTP messages and their headers.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use hyper::header::{self, HeaderMap};
 use hyper::{StatusCode, Uri};
+
+/// How long a request may wait for a worker.
+pub(crate) const QUEUE_LIMIT: Duration = Duration::from_secs(10);
 
 pub(crate) type HttpRequest = hyper::Request<Vec<u8>>;
 

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::dispatch::Limits;
 use crate::failure::Failure;
-use crate::http::{HttpResponse, http_response, wants_json};
+use crate::http::{HttpResponse, QUEUE_LIMIT, http_response, wants_json};
 use crate::oidc::TOKEN_BYTES_MAX;
 use crate::route::SMALL_BODY_BYTES;
 use crate::settings::Settings;
@@ -226,7 +226,6 @@ const LIMITS: http_server::Limits = http_server::Limits {
 const WORKERS: usize = 8;
 const PROVIDER_WORKERS: usize = 16;
 const FREE_BYTES: usize = 256 << 10;
-pub(crate) const QUEUE_LIMIT: Duration = Duration::from_secs(10);
 const MAINTENANCE: Duration = Duration::from_secs(30);
 const NICENESS: i32 = 10;
 

@@ -18,6 +18,7 @@ use super::identity::{Identity, now_s};
 use super::provider::{Endpoints, Provider, TIMEOUT, Tokens, with_query};
 use crate::cache::{lock, spawn};
 use crate::failure::{status_of, unauthorized, unavailable};
+use crate::http::QUEUE_LIMIT;
 
 pub(crate) struct Grant {
     provider: Arc<Provider>,
@@ -245,7 +246,7 @@ impl fmt::Debug for Grant {
 }
 
 /// A request may wait this long for a worker, and would be rejected if its token ended meanwhile.
-const MARGIN: Duration = crate::server::QUEUE_LIMIT;
+const MARGIN: Duration = QUEUE_LIMIT;
 /// After a refresh that has failed.
 const PAUSE: Duration = Duration::from_secs(3);
 /// A token may have expired by our clock, while brokers still take it within their allowed skew.

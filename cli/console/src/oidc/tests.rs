@@ -217,7 +217,7 @@ fn a_refresh_that_hangs_or_fails_keeps_the_session() {
     grant.age(false);
     assert!((0..100).all(|_| grant.token() == token && !grant.needs_waiting()));
     eventually("the refresh arrives", &|| flow.mock.count("/token") == 2);
-    grant.end_in(crate::server::QUEUE_LIMIT);
+    grant.end_in(crate::http::QUEUE_LIMIT);
     assert!(grant.needs_waiting(), "the token could end while a request waits for a worker");
     grant.age(true);
     assert!(grant.needs_waiting());
