@@ -287,11 +287,7 @@ fn one(
         // A whole upload is the warm-up. It also creates the metadata topic.
         one(&workload, live, (1, turn), options, &mut |_| {})?;
     } else if round == 0 && workload.may_warm_up() {
-        workload.warmup.0 += live.first_warmup();
-        // These are turns of their own, because the disk may not hold the records of one long turn.
-        for _ in 1..live.first_warmups() {
-            let unmeasured =
-                Workload { duration: Span(Duration::from_secs(1)), ..workload.clone() };
+        for unmeasured in warm_up(&mut workload, live.first_warmup(), live.first_warmups()) {
             one(&unmeasured, live, (1, turn), options, &mut |_| {})?;
         }
     }
@@ -328,6 +324,18 @@ fn one(
         }
     }
     .with_context(|| format!("{} on {}", workload.name, run_options.label))
+}
+
+/// Gives a first round `count` further warm-ups of this length. Returns those that are unmeasured turns of
+/// their own, because the disk may not hold the records of one long turn.
+fn warm_up(workload: &mut Workload, length: Duration, count: u32) -> Vec<Workload> {
+    if workload.reads_what_is_there() {
+        // A fast broker would deliver all records during a longer warm-up. A measurement just ends then.
+        return vec![Workload { duration: Span(length), ..workload.clone() }; count as usize];
+    }
+    workload.warmup.0 += length;
+    let unmeasured = Workload { duration: Span(Duration::from_secs(1)), ..workload.clone() };
+    vec![unmeasured; count as usize - 1]
 }
 
 /// The extra warm-up time for a broker's first round.
@@ -429,6 +437,19 @@ pub(crate) fn disk_rates<'a>(runs: impl Iterator<Item = &'a RunResult>) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_first_warm_up_leaves_a_queue_its_records() {
+        let length = Duration::from_secs(45);
+        for (name, added, turns) in
+            [("produce-1m", length, 3), ("queue-batch-50", Duration::ZERO, 4)]
+        {
+            let mut workload = Workload::load(name).expect("it is built in");
+            let before = workload.warmup.0;
+            assert_eq!(warm_up(&mut workload, length, 4).len(), turns, "{name}");
+            assert_eq!(workload.warmup.0 - before, added, "{name}");
+        }
+    }
 
     #[test]
     fn the_median_stands_between_the_extremes() {
