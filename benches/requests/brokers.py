@@ -204,7 +204,7 @@ def read_profile(text: str) -> dict[str, int]:
     return {
         "instructions": instructions,
         "in-tasks": total(inclusive, r"LocalExecutor>?::run_task_queues$"),
-        "allocations": total(calls, r"^mi_(malloc|zalloc|realloc)_aligned$|^(malloc|calloc|realloc)$"),
+        "allocations": total(calls, r"__rust_(alloc|alloc_zeroed|realloc)$|^(malloc|calloc|realloc)$"),
         "timers": total(calls, r"Reactor>?::insert_timer$"),
         # Without valgrind, the clock needs no system call, and the core sleeps without `ppoll`.
         "system-calls": sum(system_calls.values()) - total(system_calls, r"clock_gettime|^ppoll"),
