@@ -64,3 +64,24 @@ fn run(command: Command) -> Result<ExitCode> {
     };
     done.map(|()| ExitCode::SUCCESS)
 }
+
+#[cfg(test)]
+mod allocator_tests {
+    #[repr(align(4096))]
+    #[derive(Clone, Copy)]
+    struct Page(#[expect(dead_code, reason = "only its size matters")] [u8; 4096]);
+
+    /// Huge pages make the gaps between buffers resident, and no budget counts them.
+    #[test]
+    fn the_buffers_of_the_cache_lie_without_gaps() {
+        for bytes in [128 << 10, 256 << 10] {
+            let buffers: Vec<_> = (0..64).map(|_| vec![Page([0; 4096]); bytes / 4096]).collect();
+            let starts: Vec<_> = buffers.iter().map(|it| it.as_ptr().addr()).collect();
+            let adjacent = starts.iter().filter(|it| starts.contains(&(*it + bytes))).count();
+            assert!(
+                adjacent >= 48,
+                "only {adjacent} of 64 buffers of {bytes} bytes touch the next"
+            );
+        }
+    }
+}
