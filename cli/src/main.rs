@@ -71,7 +71,7 @@ mod allocator_tests {
     #[derive(Clone, Copy)]
     struct Page(#[expect(dead_code, reason = "only its size matters")] [u8; 4096]);
 
-    /// Huge pages make the gaps between buffers resident, and no budget counts them.
+    /// With huge pages, a gap that the allocator leaves between two buffers takes memory. No budget counts it.
     #[test]
     fn the_buffers_of_the_cache_lie_without_gaps() {
         for bytes in [128 << 10, 256 << 10] {

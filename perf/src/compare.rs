@@ -326,11 +326,13 @@ fn one(
     .with_context(|| format!("{} on {}", workload.name, run_options.label))
 }
 
-/// Gives a first round `count` further warm-ups of this length. Returns those that are unmeasured turns of
-/// their own, because the disk may not hold the records of one long turn.
+/// Plans a broker's extra warm-up before its first round, which is `count` times `length`. The caller runs the
+/// returned workloads first, and ignores their results. They are separate runs because the disk may not hold
+/// the records of one long run. The last part is added to the warm-up of `workload`, unless that would use
+/// up its prefill.
 fn warm_up(workload: &mut Workload, length: Duration, count: u32) -> Vec<Workload> {
     if workload.reads_what_is_there() {
-        // A fast broker would deliver all records during a longer warm-up. A measurement just ends then.
+        // A run fails if the records run out in its warm-up, but only ends early if they do so later.
         return vec![Workload { duration: Span(length), ..workload.clone() }; count as usize];
     }
     workload.warmup.0 += length;

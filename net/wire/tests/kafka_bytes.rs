@@ -1,6 +1,7 @@
 //! Compares with bytes that Kafka's own codec accepted and reproduced: all metadata, control
 //! and group records in all versions, and the newest versions of requests and responses.
-//! Those that Kafka 4.3.1 lacks, and all of share and streams groups, were checked with 4.4.0.
+//! Kafka 4.3.1 checked most of these bytes. Kafka 4.4.0 checked the versions that 4.3.1 lacks, and all
+//! messages of share groups and streams groups.
 //!
 //! To make the fixture, print candidates and keep those that Kafka agrees with. The completeness
 //! test prints the missing ones, so empty the fixture to get all:
