@@ -14,10 +14,14 @@ pub(super) const SETUP_TASKRUN_FLAG: c_uint = 1 << 9;
 pub(super) const SQ_TASKRUN: c_uint = 1 << 2;
 /// `IORING_FEAT_EXT_ARG`: `io_uring_enter` accepts a timeout (Linux 5.11).
 pub(super) const FEATURE_EXT_ARG: c_uint = 1 << 8;
+/// `IORING_FEAT_NO_IOWAIT`: `io_uring_enter` accepts [`ENTER_NO_IOWAIT`] (Linux 6.15).
+pub(super) const FEATURE_NO_IOWAIT: c_uint = 1 << 17;
 /// `IORING_ENTER_GETEVENTS`.
 pub(super) const ENTER_GETEVENTS: c_uint = 1 << 0;
 /// `IORING_ENTER_EXT_ARG`: the argument is a [`GetEvents`].
 pub(super) const ENTER_EXT_ARG: c_uint = 1 << 3;
+/// `IORING_ENTER_NO_IOWAIT`: the sleep does not count as a wait for a disk.
+pub(super) const ENTER_NO_IOWAIT: c_uint = 1 << 7;
 
 /// `IORING_OP_WRITEV`.
 pub(super) const OP_WRITEV: u8 = 2;

@@ -14,7 +14,8 @@
 //!   core that wakes and sleeps again. Our tasks yield voluntarily (`Rt::yield_now`), and the sleep
 //!   timeout is passed to the call that sleeps. So these timers are never submitted to the kernel.
 //! - **Sleep.** A core sleeps on one ring, which polls the other. This poll (the watch) is kept
-//!   across sleeps.
+//!   across sleeps. The kernel counts a sleep with any request in flight as a wait for a disk, so an
+//!   idle node would show 100 % of `iowait` and of I/O pressure. A core opts out of that (Linux 6.15).
 //! - **The tasks' timers.** See `alarm`.
 //! - **Barriers.** See `barrier`.
 //! - **Copies.** See `gather`.
@@ -54,6 +55,8 @@ thread_local! {
     /// At least the number of synthesized completions that wait in `RINGS`, which is slower to reach.
     /// See [`with_unseen`].
     static UNSEEN: [Cell<u64>; 8] = const { [const { Cell::new(0) }; 8] };
+    /// The flags of `io_uring_enter`, as far as this kernel knows them.
+    static ENTER_FLAGS: Cell<c_uint> = const { Cell::new(layout::ENTER_GETEVENTS | layout::ENTER_EXT_ARG) };
     /// The synthesized completion that glommio is currently reading.
     static SYNTHESIZED: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
 }
@@ -104,6 +107,9 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
     let is_polled = requested & layout::SETUP_IOPOLL != 0;
     if ring >= 0 && !is_polled && features & layout::FEATURE_EXT_ARG != 0 {
         RINGS.with_borrow_mut(|rings| rings.add(ring));
+        if features & layout::FEATURE_NO_IOWAIT != 0 {
+            ENTER_FLAGS.set(ENTER_FLAGS.get() | layout::ENTER_NO_IOWAIT);
+        }
     }
     ring
 }
@@ -266,7 +272,7 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
 /// Calls `io_uring_enter(2)` to get completions. Returns the error number if it fails.
 fn enter(ring: c_int, submit: c_uint, count: c_uint, max: Option<&Timespec>) -> Option<c_int> {
     let argument = GetEvents::within(max);
-    let flags = layout::ENTER_GETEVENTS | layout::ENTER_EXT_ARG;
+    let flags = ENTER_FLAGS.get();
     let size = size_of::<GetEvents>();
     // SAFETY: the kernel reads the argument, and what it points to, before it returns.
     let result = unsafe {
@@ -303,6 +309,33 @@ mod tests {
         let core = executor.make().expect("the machine has io_uring");
         let rings = core.run(async { RINGS.with_borrow(Rings::len) });
         assert!(rings >= 2, "the main ring and the one for latency: {rings}");
+    }
+
+    /// The kernel shows `iowait` only for the whole machine, so this reads the arguments of the call that sleeps.
+    #[test]
+    fn a_sleeping_core_does_not_count_as_waiting_for_a_disk() {
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+        let version: Vec<u32> = release.split(['.', '-']).map_while(|it| it.parse().ok()).collect();
+        let own = std::fs::canonicalize("/proc/thread-self").unwrap().join("syscall");
+        let flags_of_sleep = move || {
+            let call = std::fs::read_to_string(&own).unwrap();
+            let [number, _, _, count, flags, ..] = call.split(' ').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let sleeps = number == libc::SYS_io_uring_enter.to_string() && count != "0x0";
+            sleeps.then(|| c_uint::from_str_radix(&flags[2..], 16).unwrap())
+        };
+        let core =
+            glommio::LocalExecutorBuilder::default().make().expect("the machine has io_uring");
+        let watcher =
+            std::thread::spawn(move || std::iter::repeat_with(flags_of_sleep).flatten().next());
+        core.run(async {
+            while !watcher.is_finished() {
+                glommio::timer::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        });
+        let flags = watcher.join().unwrap().unwrap();
+        assert!(flags & layout::ENTER_NO_IOWAIT != 0 || version[..] < [6, 15][..], "{flags:#x}");
     }
 
     #[test]
