@@ -50,7 +50,7 @@ jobs:
           init-shell: none
       # As root, because it installs packages, mounts loop devices and creates network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/long slow counts
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/long --again slow counts
       # It has the time of every test.
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}
