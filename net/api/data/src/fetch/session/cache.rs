@@ -316,6 +316,11 @@ impl Session {
             let cached = self.order.get_mut(place).expect("a partition rests or is in `order`");
             let before = std::mem::replace(&mut cached.requested.want, requested.want);
             (cached.quiet_requests, cached.offered_at) = (0, -i32::from(cached.offered_at != 0));
+            // A follower ignores a response of the previous leader epoch, so it may lack the high watermark
+            // that was last sent. If the partition is idle, no later response would repeat it.
+            if self.slot.of_replica && before.epoch != requested.want.epoch {
+                cached.high_watermark = -1;
+            }
             // Followers may serve a consumer once it has all leader epochs.
             if before.epoch == LeaderEpoch::NONE && requested.want.epoch != LeaderEpoch::NONE {
                 self.wake_all();

@@ -85,6 +85,24 @@ fn an_id_names_its_core() {
 }
 
 #[test]
+fn a_follower_gets_the_high_watermark_again_in_each_leader_epoch() {
+    for of_replica in [true, false] {
+        let (mut sessions, random) = sessions(1);
+        let id = sessions.open(at(0), NewSessionFetch { of_replica, ..of(1) }, random).unwrap();
+        let mut is_sent = |session_epoch, leader_epoch| {
+            let mut partition = requested("t", 0);
+            partition.want.epoch = LeaderEpoch(leader_epoch);
+            let fetch =
+                IncrementalFetch { changed: [partition].into(), ..request(id, session_epoch) };
+            resume(&mut sessions, at(1), fetch).unwrap();
+            sessions.settle(id, session_epoch, &[status_of(14)]).unwrap()[0]
+        };
+        let sent = [is_sent(1, 3), is_sent(2, 3), is_sent(3, 4), is_sent(4, 4)];
+        assert_eq!(sent, [true, false, of_replica, false]);
+    }
+}
+
+#[test]
 fn only_changed_partitions_are_sent_again() {
     let (mut sessions, random) = sessions(1);
     let id = sessions.open(at(0), of(3), random).expect("room");
