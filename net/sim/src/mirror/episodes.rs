@@ -21,7 +21,7 @@ impl Run {
             6..=9 => self.switch_there_and_back()?,
             10 => self.pause_and_resume()?,
             11 => self.delete_uncopied_records()?,
-            12 => self.recreate_topic()?,
+            12 => return self.recreate_topic(),
             13 if self.nodes[self.primary() as usize].len() > 1 => self.elect_uncleanly()?,
             _ => {
                 self.count("storms without a command");
@@ -127,7 +127,14 @@ impl Run {
             run.delete_topic(copy, id_of_copy)
         })?;
         self.give_up_topic(&name);
-        Some(())
+        let (deleted, caught_up) = (self.now(), self.catch_up());
+        // The stopped copy took writes until it was deleted, and a response may have arrived only afterwards.
+        for write in self.history().writes.iter_mut().filter(|it| it.at.topic == name) {
+            if write.ack.is_some_and(|it| it.by == copy) {
+                write.given_up.get_or_insert(deleted);
+            }
+        }
+        caught_up
     }
 
     /// A replica that lacks copied records becomes the leader at the source.
