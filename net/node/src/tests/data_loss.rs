@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use api_data::ApiCore;
 use config::Config;
-use engine::ids::{BrokerId, CoreId, PartitionId};
+use engine::ids::{BrokerId, CoreId, Offset, PartitionId};
+use engine::partition::CompactionBounds;
 use engine::rt::sim::{Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
 use engine::rt::{OpenMode, Rt};
 use lean::SortedMap;
@@ -374,6 +375,33 @@ fn a_follower_joins_the_isr_only_after_it_has_compared_a_doubted_batch() {
     cluster.world.heal_all();
     cluster.expect(3 * SOON, |it| it.isr.len() == 3);
     assert_eq!(log.offsets().log_end.0, 4);
+}
+
+#[test]
+fn an_idle_follower_that_doubts_its_last_batch_and_may_lack_keys_returns_to_the_isr() {
+    // A change of leader would begin a new fetch session, whose first response has every partition.
+    let mut cluster = Cluster::start(&["auto.leader.rebalance.enable=false"]);
+    (0..3).for_each(|_| assert_eq!(cluster.produce(1, "record"), ErrorCode::NONE));
+    cluster.kill(1);
+    cluster.expect(SOON, |it| it.leader == Some(BrokerId(2)) && it.leader_epoch.0 == 1);
+    cluster.world.run_for(SECOND);
+    assert_eq!(cluster.produce(2, "record"), ErrorCode::NONE);
+    cluster.kill(3);
+    cluster.boot(1);
+    cluster.expect(SOON, |it| has_left(it, 3) && it.isr.len() == 2);
+    cluster.world.cut(cluster.machines[2], cluster.machines[3]);
+    cluster.boot(3);
+    cluster.world.run_for(SECOND);
+    let log = core(3).partitions.open(key()).expect("it is open");
+    // A start takes such bounds from a `cleaner-offset-checkpoint` that is older than a truncation.
+    let (raised, bounds) = (Rc::clone(&log), CompactionBounds::anything_below(Offset(9)));
+    cluster.on_disk(3, async move |_| {
+        raised.inherit_compaction(bounds).await.map_err(std::io::Error::other)
+    });
+    assert!(log.doubts_last_batch() && log.lacks_successors());
+    cluster.world.heal_all();
+    cluster.expect_all_records();
+    assert!(cluster.segment(3) == cluster.segment(2));
 }
 
 #[test]

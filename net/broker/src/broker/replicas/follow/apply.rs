@@ -340,21 +340,20 @@ fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
 async fn apply_partition(
     follower: Follower<'_>,
     partition: Rc<Partition>,
-    sent: Position,
+    mut sent: Position,
     truncations: Truncations,
     reported: Reported,
-    records: ReceivedRecords,
+    mut records: ReceivedRecords,
 ) -> Applied {
     if partition.doubts_last_batch() && reported.diverging.is_none() {
-        if let Some(outcome) =
-            outcome_without_comparison(&partition, &sent, reported.code, records.bytes())
+        if let Some(outcome) = compare_doubted(&partition, &sent, &reported, records.bytes()).await
         {
             return outcome;
         }
-        if let Err(error) =
-            partition.compare_last_batch(sent.epoch, reported.log_start, records.bytes()).await
-        {
-            return failed(&error);
+        // If the leader has confirmed the batch, go on as after an empty response at the log's end. A fetch
+        // session leaves an idle partition out of later responses, so a compacted log would never be checked.
+        if partition.offsets().log_end > sent.from {
+            (sent.from, records) = (partition.offsets().log_end, Slice::empty().into());
         }
     }
     match reported.code {
@@ -405,6 +404,20 @@ async fn apply_partition(
         }
         Err(error) => failed(&error),
     }
+}
+
+/// Compares a doubted last batch with the leader's. Returns an outcome if the response must not be applied.
+async fn compare_doubted(
+    partition: &Rc<Partition>,
+    sent: &Position,
+    reported: &Reported,
+    records: &[u8],
+) -> Option<Applied> {
+    if let Some(outcome) = outcome_without_comparison(partition, sent, reported.code, records) {
+        return Some(outcome);
+    }
+    let compared = partition.compare_last_batch(sent.epoch, reported.log_start, records).await;
+    compared.err().map(|error| failed(&error))
 }
 
 /// The outcome of a response that does not show what the leader has in place of a doubted last batch.
