@@ -13,9 +13,11 @@ package_of() {
 # add_system ROOT: a shell, the usual commands, libraries and CAs, from this machine's packages.
 add_system() {
     local root=$1 cas=/usr/share/ca-certificates/mozilla libraries file applet package packages=(ca-certificates)
-    libraries=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd /bin/bash /bin/nc.openbsd "$binary" "$gssapi" | grep -oP '/\S+(?= \(0x)')
+    # The distribution's libraries come first, because a newer compiler beside it brings its own libgcc_s.
+    local ldd=(env -u LD_PRELOAD "LD_LIBRARY_PATH=/lib/$machine-linux-gnu" ldd)
+    libraries=$("${ldd[@]}" /bin/bash /bin/nc.openbsd "$binary" "$gssapi" | grep -oP '/\S+(?= \(0x)')
     # ldd fails for a static busybox.
-    libraries+=" $(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd /bin/busybox 2>&1 | grep -oP '/\S+(?= \(0x)' || true)"
+    libraries+=" $("${ldd[@]}" /bin/busybox 2>&1 | grep -oP '/\S+(?= \(0x)' || true)"
     # The binary loads the Kerberos library only when it needs it, so ldd does not list it.
     for file in /bin/bash /bin/busybox /bin/nc.openbsd "$gssapi" $libraries; do
         [ ! -e "$root$file" ] || continue
