@@ -243,7 +243,8 @@ impl Cx {
 
     async fn when(&self, so: impl Fn(&Self) -> bool) {
         // No waker is registered: every event that changes the condition wakes the connection's
-        // task, which polls this future.
+        // task, which polls this future. The task may skip a pipelined request, so none may wait here.
+        debug_assert_ne!(self.row.order, net_core::conn::Order::Pipelined);
         poll_fn(|_| if so(self) { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 

@@ -8,6 +8,9 @@
 //! keep their order. For the same reason, none gets its first poll while an earlier one waits for memory.
 //! A request's future is never dropped halfway: if the connection closes, another
 //! task runs the lane to its end ([`Lane::drain`]).
+//!
+//! A pipelined request that starts behind another is polled only when its own waker was used. Otherwise each
+//! response of a deep pipeline would cost a poll of all its other requests.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -19,6 +22,7 @@ use std::task::{Context, Poll};
 
 use crate::conn::budget::Holdings;
 use crate::conn::reply::Reply;
+use crate::conn::request_waker::RequestWaker;
 
 /// Whether requests of one connection may run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +49,13 @@ pub(crate) struct Lane<F> {
     holdings: Rc<Holdings>,
     /// Allocations to reuse for the futures of later requests.
     spare: Vec<Pin<Box<Option<F>>>>,
+    spare_wakers: Vec<RequestWaker>,
     limit: usize,
 }
 
 enum Slot<F> {
-    Running(Pin<Box<Option<F>>>),
+    /// A request without a waker of its own uses the task's.
+    Running(Pin<Box<Option<F>>>, Option<RequestWaker>),
     Done(Reply),
 }
 
@@ -63,6 +69,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
             unstarted: 0,
             holdings: Rc::clone(holdings),
             spare: Vec::new(),
+            spare_wakers: Vec::new(),
             limit,
         }
     }
@@ -100,13 +107,14 @@ impl<F: Future<Output = Reply>> Lane<F> {
         future.set(Some(request()));
         self.unpolled += 1;
         self.unstarted += 1;
-        self.slots.push_back((order, Slot::Running(future)));
+        self.slots.push_back((order, Slot::Running(future, None)));
         if cfg!(debug_assertions) {
             self.check_invariants();
         }
     }
 
-    /// Polls every request, in order. Ready when the response to the oldest request can be sent.
+    /// Polls the requests that may be able to continue, in order. Ready when the response to the oldest request
+    /// can be sent. All calls must come from the same task.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.unpolled = self.slots.len();
         self.poll_again(cx)
@@ -118,23 +126,36 @@ impl<F: Future<Output = Reply>> Lane<F> {
         let polled = self.slots.len() - std::mem::take(&mut self.unpolled);
         let started = self.slots.len() - self.unstarted;
         for (index, (order, slot)) in self.slots.iter_mut().enumerate() {
-            if index >= started {
+            let is_new = index >= started;
+            if is_new {
                 if self.holdings.is_queued() {
                     self.unpolled = self.unstarted;
                     break;
                 }
                 self.unstarted -= 1;
             }
-            let Slot::Running(future) = slot else { continue };
-            if index < polled && *order == Order::Pipelined {
-                continue;
+            let Slot::Running(future, own) = slot else { continue };
+            if *order == Order::Pipelined {
+                if index < polled || own.as_ref().is_some_and(|own| !own.take_woken()) {
+                    continue;
+                }
+                if is_new && index > 0 {
+                    let spare = self.spare_wakers.pop();
+                    *own = Some(spare.unwrap_or_else(|| RequestWaker::new(cx.waker())));
+                }
             }
-            let Poll::Ready(reply) = step(future, cx) else { continue };
-            let Slot::Running(mut empty) = std::mem::replace(slot, Slot::Done(reply)) else {
+            let waker = own.as_ref().map_or(cx.waker(), RequestWaker::waker);
+            let Poll::Ready(reply) = step(future, &mut Context::from_waker(waker)) else {
+                continue;
+            };
+            let Slot::Running(mut empty, own) = std::mem::replace(slot, Slot::Done(reply)) else {
                 unreachable!("it was running just now")
             };
             empty.set(None);
             self.spare.push(empty);
+            if let Some(own) = own {
+                self.spare_wakers.push(own);
+            }
         }
         if cfg!(debug_assertions) {
             self.check_invariants();
@@ -184,10 +205,18 @@ impl<F: Future<Output = Reply>> Lane<F> {
     pub(crate) fn rest(&mut self) {
         self.spare.truncate(SPARE_AT_REST);
         self.spare.shrink_to_fit();
+        self.spare_wakers = Vec::new();
     }
 
-    /// Runs the remaining requests to completion and discards their responses.
+    /// Runs the remaining requests to completion in another task, and discards their responses.
     pub(crate) async fn drain(mut self) {
+        // The requests' own wakers would wake the connection's task, which ends.
+        self.spare_wakers.clear();
+        for (_, slot) in &mut self.slots {
+            if let Slot::Running(_, own) = slot {
+                *own = None;
+            }
+        }
         while !self.is_empty() {
             poll_fn(|cx| self.poll(cx)).await;
             while self.pop().is_some() {}
@@ -218,7 +247,10 @@ const SPARE_AT_REST: usize = 1;
 #[cfg(test)]
 mod tests {
     use std::cell::{Cell, RefCell};
+    use std::pin::pin;
     use std::task::Waker;
+
+    use engine::waiters::Signal;
 
     use super::*;
 
@@ -318,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_pipelined_request_is_polled_once_for_each_poll_of_the_task() {
+    fn a_waiting_pipelined_request_is_polled_at_most_once_for_each_poll_of_the_task() {
         let polls = Rc::new(Cell::new(0));
         let counted = || -> Job {
             let polls = Rc::clone(&polls);
@@ -336,7 +368,54 @@ mod tests {
         let orders = [Order::Pipelined, Order::Pipelined, Order::Serial, Order::Pipelined];
         assert_eq!(orders.map(&mut polls_after), [1, 1, 1, 2], "a long poll may have to end");
         assert!(poll(&mut lane).is_pending());
-        assert_eq!(polls.get(), 4);
+        assert_eq!(polls.get(), 2, "only the first and the long poll use the task's waker");
+    }
+
+    /// A request that counts its polls, and ends once `ended` is raised.
+    fn until(ended: &Rc<Signal>, polls: &Rc<Cell<usize>>) -> Job {
+        let (ended, polls) = (Rc::clone(ended), Rc::clone(polls));
+        Box::pin(async move {
+            let mut raised = pin!(ended.raised());
+            poll_fn(|cx| {
+                polls.update(|polls| polls + 1);
+                raised.as_mut().poll(cx)
+            })
+            .await;
+            Reply::Silent
+        })
+    }
+
+    #[test]
+    fn a_response_costs_no_polls_of_the_requests_that_still_wait() {
+        for depth in [3, 300] {
+            let (mut lane, polls) = (Lane::new(depth, &Rc::default()), Rc::default());
+            let ends: Vec<Rc<Signal>> = (0..depth).map(|_| Rc::default()).collect();
+            // The second pass reuses the wakers of the first.
+            for _ in 0..2 {
+                ends.iter().for_each(|end| lane.push(Order::Pipelined, || until(end, &polls)));
+                assert!(poll(&mut lane).is_pending());
+                for end in &ends {
+                    end.raise();
+                    assert!(poll(&mut lane).is_ready() && lane.pop().is_some());
+                }
+                assert_eq!(polls.take(), 2 * depth);
+            }
+        }
+    }
+
+    #[test]
+    fn the_requests_of_a_closed_connection_wake_the_task_that_drains_them() {
+        let (mut lane, polls) = (Lane::new(8, &Rc::default()), Rc::default());
+        let ends: [Rc<Signal>; 3] = Default::default();
+        ends.iter().for_each(|end| lane.push(Order::Pipelined, || until(end, &polls)));
+        assert!(poll(&mut lane).is_pending());
+        let (task, mut drain) = (RequestWaker::new(Waker::noop()), pin!(lane.drain()));
+        for end in &ends {
+            assert!(drain.as_mut().poll(&mut Context::from_waker(task.waker())).is_pending());
+            end.raise();
+            assert!(task.take_woken());
+        }
+        assert!(drain.poll(&mut Context::from_waker(task.waker())).is_ready());
     }
 
     #[test]

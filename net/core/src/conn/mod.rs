@@ -23,6 +23,7 @@ pub mod memory;
 pub mod misdirected;
 pub mod read;
 pub mod reply;
+mod request_waker;
 mod secure;
 pub mod service;
 pub mod slots;
