@@ -17,20 +17,20 @@ pub(super) struct Connection {
     pub(super) sent: Positions,
     /// Fetch requests in flight: two at most.
     pub(super) in_flight: VecDeque<InFlightFetch>,
+    /// How many requests have their response.
+    responses: u64,
     /// How many waits for a sync have not ended.
     pub(super) sync_waits: usize,
     /// The leader accepts a separate synced offset on this connection: see [`Self::reads_ahead`].
     pub(super) leader_supports_synced_offset: bool,
-    /// Whether no fetch has had a response yet. The first fetch does not wait for records, so that the
-    /// session id is known at once.
+    /// Whether no fetch has had a response yet, on this connection or since [`Self::replace_session`]. The first
+    /// fetch does not wait for records, so that the session id is known at once.
     pub(super) is_new: bool,
     /// The fetch positions may have changed since the last request.
     pub(super) has_news: bool,
-    /// The newest positions lack a partition because a request in flight fetches it. A request with them
-    /// does not wait for records, or it would hold that partition up afterwards.
+    /// The newest positions lack a partition because a request in flight fetches it, or so that the leader
+    /// repeats its response. A request with them does not wait for records, or it would hold that partition up.
     pub(super) has_left_out: bool,
-    /// Logs were reset, and the other partitions have had no turn since. Resets that keep failing would starve them.
-    pub(super) owes_fetch: bool,
     /// Until when the next request waits for the syncs of the last response.
     awaits_syncs_until: Instant,
 }
@@ -65,12 +65,12 @@ impl Connection {
             session,
             sent: Positions::new(),
             in_flight: VecDeque::new(),
+            responses: 0,
             sync_waits: 0,
             leader_supports_synced_offset: false,
             is_new: true,
             has_news: true,
             has_left_out: false,
-            owes_fetch: false,
             awaits_syncs_until: Instant::ZERO,
         }
     }
@@ -88,6 +88,27 @@ impl Connection {
         *self = Self::new(Session::replacing(self.session.id()));
     }
 
+    /// Makes the next request open another session. No request may be in flight.
+    pub(super) fn replace_session(&mut self) {
+        self.session.lost();
+        self.is_new = true;
+    }
+
+    /// Whether the leader's session has the partition, and so leaves it out of responses while it is idle.
+    pub(super) fn is_in_session(&self, key: PartitionKey) -> bool {
+        self.session.is_open() && self.sent.contains_key(&key)
+    }
+
+    /// The number of the next request on this connection.
+    pub(super) fn next_request(&self) -> u64 {
+        self.responses + self.in_flight.len() as u64
+    }
+
+    /// Whether the request with this number has its response.
+    pub(super) fn has_response(&self, request: u64) -> bool {
+        request < self.responses
+    }
+
     /// Handles a response and returns the request that it belongs to; `None` if the leader rejected the fetch
     /// session.
     pub(super) fn responded(
@@ -97,6 +118,7 @@ impl Connection {
     ) -> Option<CompletedFetch> {
         let request = self.in_flight.pop_front().expect("a response has its request");
         self.leader_supports_synced_offset |= supports_synced_offset;
+        self.responses += 1;
         self.is_new = false;
         match session {
             Some(id) => self.session.opened(id, &request.session),

@@ -12,6 +12,9 @@
 //!
 //! A request has only followed partitions, in their leader epochs. It fetches beyond a log's synced offset
 //! only if it can report that offset too. `invariants` checks each request.
+//!
+//! A fetch session sends an idle partition's state only once. If the follower could not use that response, it
+//! takes the partition out of the session and adds it again, which makes any leader repeat the response.
 
 mod awake;
 mod compare;
@@ -94,7 +97,7 @@ pub enum Event<L> {
     TimerFired,
 }
 
-/// The outcome of a Fetch response for one partition.
+/// The outcome of a Fetch response for one partition. Only `Done` and `Behind` mean that all of it was used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
     /// The partition can be fetched again once it is synced.
@@ -103,6 +106,8 @@ pub enum FetchOutcome {
     Behind { from: Offset, to: Offset, high_watermark: Offset },
     /// The log diverged from the leader's, and was truncated to this offset.
     Truncated(Offset),
+    /// Nothing has failed, but a part of the response was not used, because the log has changed since the request.
+    Ignored,
     /// This log's end offset is out of the leader's range.
     OutOfRange,
     /// The fetch failed, and is retried after a backoff.
@@ -174,6 +179,9 @@ struct Followed<L> {
     truncations: Truncations,
     /// The fetcher is already waiting for this log's sync.
     is_awaited: bool,
+    /// The leader's session may count a response as delivered that was not used. This is the number of the first
+    /// request since then. If its response lacks the partition too, the leader must be made to repeat it.
+    expects_response_to: Option<u64>,
 }
 
 impl<L: Clone + PartialEq> Fetcher<L> {
@@ -219,7 +227,10 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::Unfollow(key) => effects.wake = self.unfollow(key),
             Event::Connected => {
                 // The tasks that waited for syncs were dropped with the previous connection.
-                self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
+                // The new session's first response has all partitions.
+                for followed in self.partitions.values_mut() {
+                    (followed.is_awaited, followed.expects_response_to) = (false, None);
+                }
                 self.awake.distrust();
             }
             Event::Disconnected => effects.close = Some(Box::new(self.connection.close())),
@@ -282,6 +293,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             backlog: Backlog::NEW,
             truncations: Truncations::default(),
             is_awaited: false,
+            expects_response_to: Some(self.connection.next_request()),
         };
         self.partitions.insert(key, followed);
         self.awake.wake(key);
@@ -323,8 +335,16 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         if outcome != FetchOutcome::MetadataDiffers {
             followed.failures.end();
         }
+        followed.expects_response_to = match outcome {
+            FetchOutcome::Done | FetchOutcome::Behind { .. } => {
+                followed.expects_response_to.filter(|it| !self.connection.has_response(*it))
+            }
+            _ => Some(self.connection.next_request()),
+        };
         match outcome {
-            FetchOutcome::Done | FetchOutcome::Behind { .. } => followed.backoff.reset(),
+            FetchOutcome::Done | FetchOutcome::Behind { .. } | FetchOutcome::Ignored => {
+                followed.backoff.reset();
+            }
             FetchOutcome::Truncated(to) => {
                 followed.truncations.note(to);
                 followed.backoff.reset();

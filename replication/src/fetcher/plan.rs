@@ -79,7 +79,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         &mut self,
         now: Instant,
         logs: impl FnOnce() -> V,
-        await_sync: impl FnMut(SyncWait<L>),
+        mut await_sync: impl FnMut(SyncWait<L>),
     ) -> Step<'_, L> {
         if self.is_idle() {
             return Step::Disconnect;
@@ -87,7 +87,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         if self.connection.in_flight.is_empty() {
             let logs = self.take_out_of_range(now);
             if !logs.is_empty() {
-                self.connection.owes_fetch = true;
                 return Step::ResetOutOfRange(logs);
             }
         } else if self.has_gained && !self.connection.reads_ahead() && !self.connection.is_new {
@@ -103,15 +102,19 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         }
         let mut may_send_at = self.connection.may_send_at(now);
         if may_send_at.is_some_and(|at| at <= now) {
-            let has_positions = self.visit_all(now, &logs(), await_sync);
+            let logs = logs();
+            let mut has_positions = self.visit_all(now, &logs, &mut await_sync);
+            let connection = &mut self.connection;
+            if !has_positions && connection.has_left_out && connection.in_flight.is_empty() {
+                // A response must be repeated, but no request can take the last partition out of a session.
+                connection.replace_session();
+                has_positions = self.visit_all(now, &logs, &mut await_sync);
+            }
             // Ask again, because the visits may have begun to wait for syncs.
             may_send_at = self.connection.may_send_at(now);
             (self.connection.has_news, self.has_gained) = (false, false);
-            if may_send_at.is_some_and(|at| at <= now) {
-                self.connection.owes_fetch = false;
-                if has_positions {
-                    return self.send(now);
-                }
+            if has_positions && may_send_at.is_some_and(|at| at <= now) {
+                return self.send(now);
             }
         }
         let timeout_at = self.connection.timeout_at();
@@ -121,9 +124,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     }
 
     fn take_out_of_range(&mut self, now: Instant) -> Vec<(PartitionKey, L, LeaderEpoch)> {
-        if self.connection.owes_fetch {
-            return Vec::new();
-        }
         let marked = self.awake.visits.keys().filter_map(|key| {
             let followed = self.partitions.get_mut(key)?;
             let is_marked =
@@ -191,6 +191,7 @@ impl<V, F> Round<'_, V, F> {
         F: FnMut(SyncWait<L>),
     {
         let Self { now, settings, logs, .. } = *self;
+        followed.expects_response_to.take_if(|_| !self.connection.is_in_session(key));
         // A failed log stays failed until the next start.
         if followed.resume_at > now || logs.has_failed(&followed.log) {
             return Visit::LeftOut;
@@ -231,8 +232,16 @@ impl<V, F> Round<'_, V, F> {
         }
         let (epoch, max_bytes) = (followed.epoch, max_bytes.min(settings.partition_bytes_max));
         let position = Position { epoch, from: log_end, synced, last_epoch, log_start, max_bytes };
+        // The leader must repeat its response. A new position goes first, because `acks=all` may wait for it.
+        if followed.expects_response_to.is_some_and(|it| self.connection.has_response(it))
+            && self.connection.sent.get(&key) == Some(&position)
+        {
+            self.connection.has_left_out = true;
+            return Visit::LeftOut;
+        }
         // Outside the ISR, throttles and turns change the position without an event.
-        match settings.is_in_sync && !lags && !followed.is_behind && !followed.is_out_of_range {
+        let is_current = !lags && !followed.is_behind && !followed.is_out_of_range;
+        match settings.is_in_sync && is_current && followed.expects_response_to.is_none() {
             true => Visit::Rest(position),
             false => Visit::Fetch(position),
         }

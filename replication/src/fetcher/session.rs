@@ -93,7 +93,7 @@ impl Session {
         }
     }
 
-    /// The leader rejects the session: the next request closes it and opens another.
+    /// The session is of no more use: the next request closes it and opens another.
     pub(crate) fn lost(&mut self) {
         *self = Self::replacing(self.id);
     }

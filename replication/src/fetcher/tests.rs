@@ -103,6 +103,14 @@ impl Rig {
         self.handle(Event::Applied { key: key(0), outcome, sent_at: self.now }).warn
     }
 
+    /// Sends a request, whose response has no partition. Returns the request.
+    fn idle_round(&mut self) -> Did {
+        let did = self.step();
+        let supports_synced_offset = self.fetcher.connection.leader_supports_synced_offset;
+        self.handle(Event::Responded { session: Some(9), supports_synced_offset });
+        did
+    }
+
     /// A response has brought the first partition ten records.
     fn append(&mut self) {
         self.view.log_end += 10;
@@ -341,15 +349,76 @@ fn a_failed_reset_is_repeated_only_after_its_backoff() {
 fn resets_that_outlast_their_backoff_take_turns_with_fetches() {
     let mut rig = Rig::with_session(true);
     rig.follow(1, 1);
-    rig.applied(FetchOutcome::OutOfRange);
     for _ in 0..3 {
+        rig.applied(FetchOutcome::OutOfRange);
         assert_eq!(rig.step(), Did::Reset(1));
         rig.applied(FetchOutcome::Failed);
-        rig.applied(FetchOutcome::OutOfRange);
         rig.now += ms(2_000);
         assert!(matches!(rig.step(), Did::Send(..)));
         rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
     }
+}
+
+/// The ways in which the first partition can miss a response that the leader counts as delivered.
+const MISSES: [fn(&mut Rig); 5] = [
+    |rig| assert!(!rig.applied(FetchOutcome::Truncated(Offset(0)))),
+    |rig| assert!(!rig.applied(FetchOutcome::Ignored)),
+    |rig| {
+        rig.applied(FetchOutcome::Failed);
+        rig.now += ms(5);
+    },
+    |rig| assert!(rig.follow(0, 2)),
+    |rig| assert!(rig.handle(Event::Unfollow(key(0))).wake && rig.follow(0, 1)),
+];
+
+#[test]
+fn an_idle_partition_that_has_missed_a_response_is_added_to_the_session_again() {
+    for (supports_synced_offset, miss) in MISSES.iter().flat_map(|it| [(true, it), (false, it)]) {
+        let mut rig = Rig::with_session(supports_synced_offset);
+        rig.follow(1, 1);
+        rig.idle_round();
+        miss(&mut rig);
+        assert!(matches!(rig.idle_round(), Did::Send((9, 2), 500, _)));
+        assert_eq!(rig.idle_round(), Did::Send((9, 3), 0, vec![]), "this one does not wait");
+        assert_eq!([0, 1].map(|it| rig.fetcher.sent(key(it)).is_some()), [false, true]);
+        assert_eq!(rig.idle_round(), Did::Send((9, 4), 500, vec![(0, 0)]));
+        assert_eq!(rig.idle_round(), Did::Send((9, 5), 500, vec![]));
+        assert!(rig.fetcher.awake.visits.is_empty());
+    }
+}
+
+#[test]
+fn the_only_partition_gets_a_missed_response_from_a_new_session() {
+    for miss in MISSES {
+        let mut rig = Rig::with_session(true);
+        miss(&mut rig);
+        assert!(matches!(rig.idle_round(), Did::Send((9, 1), 500, _)));
+        assert_eq!(rig.idle_round(), Did::Send((9, 0), 0, vec![(0, 0)]));
+        assert_eq!(rig.idle_round(), Did::Send((9, 1), 500, vec![]));
+    }
+}
+
+#[test]
+fn a_partition_that_gets_another_response_stays_in_the_session() {
+    for miss in MISSES {
+        let mut rig = Rig::with_session(true);
+        miss(&mut rig);
+        rig.idle_round();
+        rig.applied(FetchOutcome::Done);
+        assert_eq!(rig.idle_round(), Did::Send((9, 2), 500, vec![]));
+    }
+}
+
+#[test]
+fn a_sync_is_reported_before_a_missed_response_is_requested() {
+    let mut rig = Rig::with_session(true);
+    rig.view.log_end = 10;
+    rig.applied(FetchOutcome::Ignored);
+    assert_eq!(rig.idle_round(), Did::Send((9, 1), 500, vec![(10, 0)]));
+    rig.view.synced = 10;
+    rig.end_wait();
+    assert_eq!(rig.idle_round(), Did::Send((9, 2), 500, vec![(10, 10)]));
+    assert_eq!(rig.idle_round(), Did::Send((9, 0), 0, vec![(10, 10)]));
 }
 
 #[test]

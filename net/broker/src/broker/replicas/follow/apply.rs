@@ -195,7 +195,7 @@ impl FetcherTask {
             let applied = match (start, end) {
                 // The partition has moved meanwhile to the other fetcher for this leader, which has already
                 // reset the log.
-                _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
+                _ if partition.offsets().log_end != from => Ok(FetchOutcome::Ignored),
                 (Ok(start), Ok(end)) if partition.doubts_last_batch() => {
                     check_doubted(&partition, epoch, start..end).await
                 }
@@ -219,14 +219,7 @@ impl FetcherTask {
                 (Err(code), _) | (_, Err(code)) => Err(Failed::Rejected(code)),
             };
             let now = core.rt.now();
-            let must_repeat =
-                applied.is_err() && partition.doubts_last_batch() && partition.failure().is_none();
             self.note(core, key, applied, now, now);
-            if must_repeat {
-                // An incremental Fetch response omits an idle partition, so none would cause another check.
-                let outcome = FetchOutcome::OutOfRange;
-                self.handle(now, Event::Applied { key, outcome, sent_at: now });
-            }
         }
         Ok(())
     }
@@ -340,21 +333,16 @@ fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
 async fn apply_partition(
     follower: Follower<'_>,
     partition: Rc<Partition>,
-    mut sent: Position,
+    sent: Position,
     truncations: Truncations,
     reported: Reported,
-    mut records: ReceivedRecords,
+    records: ReceivedRecords,
 ) -> Applied {
-    if partition.doubts_last_batch() && reported.diverging.is_none() {
-        if let Some(outcome) = compare_doubted(&partition, &sent, &reported, records.bytes()).await
-        {
-            return outcome;
-        }
-        // If the leader has confirmed the batch, go on as after an empty response at the log's end. A fetch
-        // session leaves an idle partition out of later responses, so a compacted log would never be checked.
-        if partition.offsets().log_end > sent.from {
-            (sent.from, records) = (partition.offsets().log_end, Slice::empty().into());
-        }
+    if partition.doubts_last_batch()
+        && reported.diverging.is_none()
+        && let Some(outcome) = compare_doubted(&partition, &sent, &reported, records.bytes()).await
+    {
+        return outcome;
     }
     match reported.code {
         ErrorCode::NONE => {}
@@ -365,20 +353,21 @@ async fn apply_partition(
     let leader = LeaderLog { epoch: sent.epoch, high_watermark, log_start };
     if let Some(end) = reported.diverging {
         if partition.fetch_position() != (sent.from, sent.last_epoch) {
-            // Ignore the response: another response has changed this log since the request was sent.
-            return Ok(FetchOutcome::Done);
+            // Another response has changed this log since the request was sent.
+            return Ok(FetchOutcome::Ignored);
         }
         if let compacted @ Some(_) = reported.compacted() {
             let emptied = follower.copy_again(&partition, leader, compacted, MISSED_REMOVALS).await;
-            return emptied.map_or_else(|error| failed(&error), |()| Ok(FetchOutcome::Done));
+            return emptied.map_or_else(|error| failed(&error), |()| Ok(FetchOutcome::Ignored));
         }
         return truncate(&partition, sent.epoch, truncations, end).await;
     }
     let may_have_gaps = reported.may_have_gaps(&partition, sent.from);
-    if may_have_gaps && partition.offsets().log_end == sent.from {
+    let is_checked = may_have_gaps && partition.offsets().log_end == sent.from;
+    if is_checked {
         match follower.check(&partition, leader, reported.compacted(), records.bytes()).await {
             Ok(Checked::Append) => {}
-            Ok(Checked::Ignore) => return Ok(FetchOutcome::Done),
+            Ok(Checked::Ignore) => return Ok(FetchOutcome::Ignored),
             Ok(Checked::Wait) => return Err(Failed::Other(WAITS_FOR_ISR.to_owned())),
             Err(error) => return failed(&error),
         }
@@ -392,6 +381,7 @@ async fn apply_partition(
     }
     match appended {
         Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
+        Ok(_) if may_have_gaps && !is_checked => Ok(FetchOutcome::Ignored),
         Ok(_) => Ok(FetchOutcome::Done),
         Err(error @ FollowError::OldEpoch { found, .. }) => {
             // The leader's log is still in epoch `found` after our records of a newer epoch. So their
@@ -428,7 +418,7 @@ fn outcome_without_comparison(
     records: &[u8],
 ) -> Option<Applied> {
     Some(match code {
-        _ if partition.fetch_position().0 != sent.from => Ok(FetchOutcome::Done),
+        _ if partition.fetch_position().0 != sent.from => Ok(FetchOutcome::Ignored),
         ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => return None,
         ErrorCode::NONE if BatchView::decode(records).is_ok_and(|it| it.checksum_holds()) => {
             return None;
@@ -448,12 +438,11 @@ async fn check_doubted(
     epoch: LeaderEpoch,
     range: Range<Offset>,
 ) -> Applied {
-    if !range.contains(&partition.fetch_position().0)
-        && let Err(error) = partition.compare_last_batch(epoch, range.start, &[]).await
-    {
-        return failed(&error);
+    if range.contains(&partition.fetch_position().0) {
+        return Ok(FetchOutcome::Done);
     }
-    Ok(FetchOutcome::Done)
+    let compared = partition.compare_last_batch(epoch, range.start, &[]).await;
+    compared.map_or_else(|error| failed(&error), |_| Ok(FetchOutcome::Ignored))
 }
 
 /// Truncates the log where it diverges from that of the leader of `epoch`.
@@ -482,8 +471,8 @@ async fn truncate(
 
 fn failed(error: &FollowError) -> Applied {
     match error {
-        // The partition has a new leader, and is fetched from there.
-        FollowError::OtherRole { .. } => Ok(FetchOutcome::Done),
+        // The partition has a new leader epoch, perhaps under the same leader.
+        FollowError::OtherRole { .. } => Ok(FetchOutcome::Ignored),
         error => Err(Failed::Other(error.to_string())),
     }
 }
