@@ -9,7 +9,7 @@ use crate::support::fetched::fetched;
 use crate::support::needs::{Need, leave_to_long_checks};
 use crate::support::process::Running;
 
-const KEYCLOAK: &str = "26.5.6";
+const KEYCLOAK: &str = "26.7.3";
 const LIFETIME_S: u32 = 10;
 
 /// Keycloak is a large download and starts slowly, so only `.ci/long keycloak` runs this. The test with
