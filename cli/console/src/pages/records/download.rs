@@ -39,7 +39,7 @@ pub(super) fn download(params: &Params, log: &mut Log, format: &str) -> Result<R
         let may_go_on = if wants_all {
             download.add_all(&query, &mut lanes, &mut |scan, lanes| log.read(scan, lanes))?
         } else {
-            let mut scan = Scan::new(query.filter.clone(), query.limit, true, query.is_backward());
+            let mut scan = download.scan(&query, query.limit);
             let rows = log.read(&mut scan, &mut lanes)?;
             download.add(&scan, rows)?;
             download.is_partial |= scan.is_cut;
@@ -70,6 +70,13 @@ impl Download {
         Ok(Self { bytes, is_partial: false, read_bytes_left: READ_BYTES_MAX, line, deadline })
     }
 
+    /// A scan for `limit` rows. It has the download's time, because a page's rows take longer with all their bytes.
+    pub(super) fn scan(&self, query: &Query, limit: usize) -> Scan {
+        let mut scan = Scan::new(query.filter.clone(), limit, true, query.is_backward());
+        (scan.bytes_max, scan.deadline) = (scan.bytes_max.min(self.read_bytes_left), self.deadline);
+        scan
+    }
+
     /// Adds all matches of these lanes. Returns whether the limits allow more.
     pub(super) fn add_all(
         &mut self,
@@ -82,8 +89,7 @@ impl Download {
                 self.is_partial = true;
                 break;
             }
-            let mut scan = Scan::new(query.filter.clone(), SCAN_ROWS, true, query.is_backward());
-            scan.bytes_max = scan.bytes_max.min(self.read_bytes_left);
+            let mut scan = self.scan(query, SCAN_ROWS);
             // What the last scan has selected but not merged is still in memory.
             scan.bytes_held = lanes.iter().flat_map(|it| &it.rows).map(Row::weight).sum();
             let rows = read(&mut scan, lanes)?;

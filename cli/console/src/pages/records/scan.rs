@@ -28,7 +28,7 @@ pub(super) struct Scan {
     pub(super) bytes_held: usize,
     /// Whether another limit than `limit` has ended the scan.
     pub(super) is_cut: bool,
-    deadline: Instant,
+    pub(super) deadline: Instant,
 }
 
 impl Scan {

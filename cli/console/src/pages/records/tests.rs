@@ -297,6 +297,14 @@ fn a_download_has_all_matches_or_is_partial() {
 }
 
 #[test]
+fn a_download_may_read_for_longer_than_its_page() {
+    let query = Query::of(&params("")).expect("valid");
+    let of_download = Download::new("jsonl").expect("a format").scan(&query, query.limit);
+    let of_page = Scan::new(query.filter, query.limit, false, true);
+    assert!(of_download.deadline > of_page.deadline);
+}
+
+#[test]
 fn a_record_that_no_response_can_hold_is_an_entry_with_an_error() {
     let (mut log, huge) = (Partition::default(), vec![0xff; export::RESPONSE_BYTES_MAX]);
     log.append(BatchOptions::default(), &[(0, &huge[..])]);
