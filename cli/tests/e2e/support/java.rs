@@ -15,8 +15,9 @@ use super::runner;
 const VERSION: &str = "4.3.1";
 /// The newest Kafka release, whose nodes and clients must interoperate with ours.
 const NEWEST: &str = "4.4.0";
-/// The release of Apache Avro whose texts and verdicts are the reference.
-const AVRO: &str = "1.12.2";
+/// The release of Apache Avro whose texts and verdicts are the reference. From 1.12.2 on it rejects
+/// `{"type": "NAME"}` for a named type, which the registry must keep accepting for the schemas that users have.
+const AVRO: &str = "1.12.1";
 /// The timeout for one of Kafka's tools. It allows for a JVM that shares two cores with a build.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
