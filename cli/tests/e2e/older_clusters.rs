@@ -1,6 +1,7 @@
 //! Compatibility with older clusters and directories: Kafka's feature levels from 3.9 on, the users
 //! that Kafka stored, and a single node's directory from our first release.
 
+use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use crate::replicas::{create, in_sync};
 use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::java::Java;
-use crate::support::kafka::Kafka;
+use crate::support::kafka::{self, Kafka};
 use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
@@ -43,8 +44,10 @@ fn a_mixed_quorum_fails_over_at_each_metadata_version_from_3_9_on() {
     let [first, second, kafkas] = homes;
     let (mut ours, _kafka) = thread::scope(|scope| {
         let ours = [(0, first), (1, second)].map(|(place, home)| {
-            let settings = settings(place);
+            let (settings, kafka) = (settings(place), ("127.0.0.1", quorum.ports[2].1));
             scope.spawn(move || {
+                // The first election waits for all voters, so Kafka's slow start would count as ours.
+                eventually("Kafka listens", kafka::START_LIMIT, || TcpStream::connect(kafka).ok());
                 Broker::on(home, &settings.iter().map(String::as_str).collect::<Vec<_>>())
             })
         });

@@ -152,12 +152,15 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     let dirs = format!("log.dirs={}", second.data().display());
     fs::write(&properties, [&*settings, roles, &dirs].join("\n")).expect("a writable home");
     let tool = |arguments: &[&str]| {
-        let server = ["--bootstrap-server", first.address()];
-        java.run("org.apache.kafka.tools.MetadataQuorumCommand", &[&server, arguments].concat())
+        let arguments = [&["--bootstrap-server", first.address()], arguments].concat();
+        java.finish("org.apache.kafka.tools.MetadataQuorumCommand", &arguments, b"")
     };
     eventually("the new controller has registered", LIMIT, || {
         let config = ["--command-config", properties.to_str().expect("a plain path")];
-        tool(&[&config[..], &["add-controller"]].concat()).contains("Added").then_some(())
+        let added = tool(&[&config[..], &["add-controller"]].concat());
+        // The third node may be joining just now, and the voters change one at a time.
+        let is_busy = added.err.contains("an earlier change of the voters");
+        (!is_busy && added.expect_success().contains("Added")).then_some(())
     });
     // The third node joins the voters automatically.
     let all_vote = |address: &str| {
@@ -173,7 +176,7 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id="));
     let directory = directory.expect("a formatted directory");
     eventually("it votes with its new disk", LIMIT, || {
-        let output = tool(&["describe", "--replication"]);
+        let output = tool(&["describe", "--replication"]).expect_success();
         output.lines().any(|row| row.contains(directory) && row.contains("Follower")).then_some(())
     });
     all_vote(second.address());

@@ -12,7 +12,7 @@ use super::broker::free_port;
 use super::java::Java;
 use super::{client, eventually, process};
 
-const START_LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const START_LIMIT: Duration = Duration::from_secs(120);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 /// A broker and controller in one JVM; dropping it kills it.
