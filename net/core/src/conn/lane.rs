@@ -115,14 +115,14 @@ impl<F: Future<Output = Reply>> Lane<F> {
 
     /// Polls the requests that may be able to continue, in order. Ready when the response to the oldest request
     /// can be sent. All calls must come from the same task.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll(&mut self, cx: &Context<'_>) -> Poll<()> {
         self.unpolled = self.slots.len();
         self.poll_again(cx)
     }
 
     /// Like [`Lane::poll`], later in the same poll of the task. It skips the pipelined requests that were
     /// polled already, because they wake the task when they can continue.
-    pub(crate) fn poll_again(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_again(&mut self, cx: &Context<'_>) -> Poll<()> {
         let polled = self.slots.len() - std::mem::take(&mut self.unpolled);
         let started = self.slots.len() - self.unstarted;
         for (index, (order, slot)) in self.slots.iter_mut().enumerate() {
@@ -257,7 +257,7 @@ mod tests {
     type Job = Pin<Box<dyn Future<Output = Reply>>>;
 
     fn poll(lane: &mut Lane<Job>) -> Poll<()> {
-        lane.poll(&mut Context::from_waker(Waker::noop()))
+        lane.poll(&Context::from_waker(Waker::noop()))
     }
 
     fn at_once() -> Job {
@@ -362,7 +362,7 @@ mod tests {
         let mut lane = Lane::new(8, &Rc::default());
         let mut polls_after = |order| {
             lane.push(order, counted);
-            assert!(lane.poll_again(&mut Context::from_waker(Waker::noop())).is_pending());
+            assert!(lane.poll_again(&Context::from_waker(Waker::noop())).is_pending());
             polls.take()
         };
         let orders = [Order::Pipelined, Order::Pipelined, Order::Serial, Order::Pipelined];
