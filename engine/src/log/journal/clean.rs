@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::flush::FailOnPanic;
 use super::shared::Request;
-use super::{Appender, HALF_AGE, Half, Journal, Stage, State};
+use super::{Appender, FRAME_BYTES, HALF_AGE, HALF_BYTES_MIN, Half, Journal, Stage, State};
 use crate::error::LogError;
 use crate::rt::{File, Instant};
 
@@ -115,7 +115,7 @@ impl Journal {
     }
 
     /// Whether it is time to write more of the logs that have data in a journal half, `written` of which are
-    /// done. These writes delay appends, so they are spread out: over four fifths of the time that the other
+    /// done. These writes delay appends, so they are spread out: over three quarters of the time that the other
     /// half takes to fill equally, or over [`CLEANING`] if that is shorter.
     fn is_due(
         &self,
@@ -131,7 +131,9 @@ impl Journal {
         }
         let taken = self.shared.used_since(index);
         let (written, logs) = (written as u64, owners.len() as u64);
-        written * bytes * 4 <= taken * logs * 5
+        // A half is full once the next frame does not fit. All writes must be due by then, or appends would wait.
+        const { assert!(HALF_BYTES_MIN * 3 <= (HALF_BYTES_MIN - FRAME_BYTES as u64) * 4) };
+        written * bytes * 3 <= taken * logs * 4
             || u128::from(written) * CLEANING.as_micros() <= u128::from(logs) * elapsed.as_micros()
     }
 

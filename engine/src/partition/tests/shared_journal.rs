@@ -332,6 +332,19 @@ fn a_failed_log_does_not_keep_a_core_busy_while_memory_is_short() {
     node.crash_and_check(Crash::PowerLoss);
 }
 
+#[test]
+fn appends_to_a_full_half_do_not_wait_for_the_pace_at_which_the_other_is_cleaned() {
+    let node = Node::new(5, 401);
+    let cores = node.warm(1);
+    // Small frames fill one half to its end, and large ones leave a quarter of the next unused.
+    for size in [100, 100, 100, 100, 100, 100, 100, 100, 100, 100, 100, 100, 3_000, 3_000] {
+        let began = node.world.now();
+        node.each(&cores, |core| async move { core.append_to_all(size).await });
+        let took = node.world.now() - began;
+        assert!(took < SECOND, "appends of {size} bytes took {took:?} of simulated time");
+    }
+}
+
 /// A node whose journal is blocked: its first log has failed, with a record that only the journal has.
 fn with_a_failed_log(seed: u64, cores: u16) -> (Node, Vec<Rc<Core>>) {
     let node = Node::new(seed, 2 * usize::from(cores));
