@@ -143,7 +143,7 @@ async fn verdict(own: &BatchHeader, replicas: &dyn OtherReplicas) -> Verdict {
         let bytes = match replicas.fetch(replica, own.base_offset, false).await {
             RepairResponse::Batches(bytes) => bytes,
             RepairResponse::Deleted => continue,
-            RepairResponse::Unavailable => {
+            RepairResponse::NotReached | RepairResponse::Unavailable => {
                 otherwise = Verdict::Unknown;
                 continue;
             }

@@ -6,7 +6,9 @@ use std::ops::{Range, RangeInclusive};
 use futures_util::future::LocalBoxFuture;
 
 use super::super::CompactionReport;
+use super::super::epochs::EpochCache;
 use super::Repairer;
+use super::health::Hole;
 use crate::batch::header::BatchHeader;
 use crate::batch::legacy::{stored_checksum_holds, stored_header};
 use crate::ids::Offset;
@@ -49,7 +51,9 @@ pub enum RepairResponse {
     Batches(Vec<u8>),
     /// The replica's log starts after the requested offset.
     Deleted,
-    /// The replica is unreachable, is damaged at that offset, or has not reached it.
+    /// The replica's log, or the part of it that was requested, ends at or before that offset.
+    NotReached,
+    /// The replica is unreachable, or is damaged at that offset.
     Unavailable,
 }
 
@@ -61,6 +65,10 @@ pub(super) struct Wanted {
     floor: i64,
     /// A batch of another epoch is from a log that has diverged from the local log.
     epochs: RangeInclusive<i32>,
+    /// Where the log's leader epochs begin.
+    starts: EpochCache,
+    /// Whether an epoch may have begun in a hole, and so earlier than `starts` says.
+    are_starts_in_doubt: bool,
 }
 
 /// Batches that continue a [`Wanted`] range.
@@ -76,10 +84,19 @@ pub(super) struct Piece {
 impl Repairer<'_> {
     pub(super) fn wanted(&self, offsets: Range<i64>) -> Wanted {
         let start = offsets.start.max(self.log.local_start());
-        let epochs = self.log.epochs(|epochs| {
-            epochs.at(start).unwrap_or(-1)..=epochs.at(offsets.end).unwrap_or(i32::MAX)
-        });
-        Wanted { offsets: start..offsets.end, floor: offsets.start, epochs }
+        let starts = self.log.epochs(Clone::clone);
+        let epochs = starts.at(start).unwrap_or(-1)..=starts.at(offsets.end).unwrap_or(i32::MAX);
+        // Recovery takes the first batch that it can read for the start of an epoch.
+        let may_hide_start = |hole: &Hole| {
+            let end = hole.offsets.end;
+            (start + 1..=offsets.end).contains(&end)
+                && end < self.log.log_end()
+                && starts.at(end) != starts.at(end - 1)
+        };
+        let are_starts_in_doubt =
+            epochs.start() != epochs.end() && self.log.segments.holes().iter().any(may_hide_start);
+        let (floor, offsets) = (offsets.start, start..offsets.end);
+        Wanted { offsets, floor, epochs, starts, are_starts_in_doubt }
     }
 }
 
@@ -92,7 +109,7 @@ impl Wanted {
     ) -> Option<Piece> {
         match self.fetch(replicas, replica, self.offsets.start).await {
             RepairResponse::Batches(bytes) => self.piece(bytes, true),
-            RepairResponse::Deleted | RepairResponse::Unavailable => None,
+            _ => None,
         }
     }
 
@@ -121,7 +138,7 @@ impl Wanted {
                     queue.extend((!has_deleted).then_some((replica, true)));
                     continue;
                 }
-                RepairResponse::Deleted | RepairResponse::Unavailable => None,
+                _ => None,
             };
             match piece {
                 Some(piece) if piece.first <= self.offsets.start => return Some(piece),
@@ -162,8 +179,54 @@ impl Wanted {
         from: i64,
     ) -> RepairResponse {
         // Offset and leader epoch identify a record on every replica, committed or not.
-        let is_epoch_known = self.epochs.start() == self.epochs.end();
-        replicas.fetch(replica, Offset(from), is_epoch_known).await
+        let has_one_epoch = self.epochs.start() == self.epochs.end();
+        let fetched = replicas.fetch(replica, Offset(from), has_one_epoch).await;
+        if has_one_epoch || fetched != RepairResponse::NotReached {
+            return fetched;
+        }
+        // If this replica leads, the others cannot raise their high watermarks until it is repaired.
+        let Some(undisputed) = self.undisputed_end(replicas, replica, from).await else {
+            return fetched;
+        };
+        let mut fetched = replicas.fetch(replica, Offset(from), true).await;
+        if let RepairResponse::Batches(bytes) = &mut fetched {
+            let own = headers(bytes).take_while(|it| self.is_own(it, undisputed));
+            bytes.truncate(own.map(|it| it.size()).sum());
+        }
+        fetched
+    }
+
+    /// Whether a batch that may be uncommitted is the one that this log had.
+    fn is_own(&self, header: &BatchHeader, undisputed_end: i64) -> bool {
+        let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+        // This log has every batch of the epoch that follows the range.
+        epoch == *self.epochs.end() || base < undisputed_end && self.starts.at(base) == Some(epoch)
+    }
+
+    /// The offset up to which no replica besides `source` shows an epoch that a hole has hidden, from `from`
+    /// on. The source's batches of the earlier epoch would be a diverged tail. `None` if a replica cannot tell.
+    async fn undisputed_end(
+        &self,
+        replicas: &dyn OtherReplicas,
+        source: usize,
+        from: i64,
+    ) -> Option<i64> {
+        let mut end = i64::MAX;
+        for replica in (0..replicas.count()).filter(|it| self.are_starts_in_doubt && *it != source)
+        {
+            let bytes = match replicas.fetch(replica, Offset(from), true).await {
+                RepairResponse::Batches(bytes) => bytes,
+                RepairResponse::NotReached => continue,
+                RepairResponse::Deleted | RepairResponse::Unavailable => return None,
+            };
+            let is_hidden = |it: &BatchHeader| {
+                let epoch = it.leader_epoch.0;
+                self.starts.at(it.base_offset.0) < Some(epoch) && epoch <= *self.epochs.end()
+            };
+            let last = headers(&bytes).take_while(|it| !is_hidden(it)).last();
+            end = end.min(last.map_or(from, |it| it.next_offset().0));
+        }
+        Some(end)
     }
 
     pub(super) fn advance(&mut self, piece: &Piece) {
@@ -199,6 +262,15 @@ impl Wanted {
         let first = first.unwrap_or(next);
         (next > self.offsets.start).then_some(Piece { bytes, batches, first, next })
     }
+}
+
+/// The headers of the whole batches at the start of a response.
+fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
+    std::iter::from_fn(move || {
+        let header = stored_header(bytes).ok()?;
+        bytes = bytes.get(header.size()..)?;
+        Some(header)
+    })
 }
 
 impl Piece {

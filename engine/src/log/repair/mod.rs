@@ -281,13 +281,32 @@ impl Repairer<'_> {
         self.log.check_open()?;
         self.retry_unreadable().await;
         if self.log.config().cleanup_policy.compact && replicas.count() > 0 {
-            self.refetch_whole(replicas, i64::MAX).await?;
+            if !self.refetch_whole(replicas, i64::MAX).await? {
+                self.patch_ahead_of_refetch(replicas).await?;
+            }
         } else {
             self.repair_ranges(replicas).await?;
         }
         self.replay_marked().await?;
         self.save_marks().await?;
         self.check_store_searched(replicas)
+    }
+
+    /// Fills the holes of a compacted log that reach the high watermark. Followers can neither compare their logs
+    /// there nor fetch across them, so none might ever get the whole log that the refetch needs.
+    async fn patch_ahead_of_refetch(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        for segment in self.segments_with_holes() {
+            let holes = segment.health.holes();
+            // `can_patch` comes before `removed_below`, which is only known from the responses.
+            if holes.iter().any(|it| it.offsets.end >= self.log.high_watermark.get())
+                && holes.iter().all(|it| it.is_certain)
+                && self.can_patch(&segment, replicas).await
+                && holes.iter().all(|it| it.offsets.start >= self.removed_below(replicas))
+            {
+                self.rewrite(&segment, Some(replicas), None).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Fills the holes one by one. If the topic used to be compacted and a hole lies where tombstones or markers were

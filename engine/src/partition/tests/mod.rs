@@ -54,5 +54,6 @@ mod tier;
 mod time_lookups;
 mod trim;
 mod txn_check;
+mod uncommitted_repairs;
 mod upkeep;
 mod write_cache;

@@ -1,7 +1,7 @@
 //! The other replicas of a partition, as sources for one attempt at a repair.
 //!
 //! Fetches use Kafka's debugging replica id. Leaders and followers serve it up to their high
-//! watermark, in Apache Kafka and in every release of Odradek.
+//! watermark, in Apache Kafka and in every release of Odradek. Odradek also serves the rest on request.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -155,12 +155,12 @@ impl<'a> Replicas<'a> {
                 elections::found_source(self.core, self.key, self.partition, replica.id);
                 (Response::Records, RepairResponse::Batches(bytes))
             }
-            Ok((
-                ErrorCode::NONE
-                | ErrorCode::OFFSET_NOT_AVAILABLE
-                | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE,
-                _,
-            )) => (Response::Behind, RepairResponse::Unavailable),
+            Ok((ErrorCode::NONE | ErrorCode::OFFSET_NOT_AVAILABLE, _)) => {
+                (Response::Behind, RepairResponse::NotReached)
+            }
+            Ok((ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE, _)) => {
+                (Response::Behind, RepairResponse::Unavailable)
+            }
             Ok((ErrorCode::OFFSET_OUT_OF_RANGE, _)) => (Response::Behind, RepairResponse::Deleted),
             Ok((ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::CORRUPT_MESSAGE, _)) => {
                 (Response::Damaged, RepairResponse::Unavailable)
