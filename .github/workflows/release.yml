@@ -22,7 +22,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
@@ -33,7 +33,7 @@ jobs:
             echo "the tag is $GITHUB_REF_NAME, but Cargo.toml has version $version" >&2
             exit 1
           fi
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/dist-tools
@@ -44,7 +44,7 @@ jobs:
           echo "ODRADEK_BIN=$binary" >>"$GITHUB_ENV"
       - run: cli/dist/build dist
       - run: sudo env "PATH=$PATH:$HOME/.odradek-helm/bin" cli/dist/test dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.architecture }}
           path: dist
@@ -57,7 +57,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: dist
       - run: |
@@ -74,7 +74,7 @@ jobs:
     permissions:
       packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: dist
       - name: Push both images under one name
