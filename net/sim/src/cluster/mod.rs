@@ -307,6 +307,14 @@ impl Run {
     }
 
     fn audit(&mut self) {
+        let is_outdated = {
+            let history = self.scene.history.borrow();
+            !history.violations.is_empty() && !history.audits.is_empty()
+        };
+        if is_outdated {
+            let text = "an audit is skipped after that, so records that were written since the last one count as missing";
+            self.scene.violate("note", text.to_owned());
+        }
         self.call(|mut client| async move {
             client.audit().await;
             client.audit_copies().await;
