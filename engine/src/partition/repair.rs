@@ -171,6 +171,17 @@ impl Partition {
         self.log.doubts_epochs()
     }
 
+    /// Checks that a follower whose last record has `epoch` may be told where that epoch ends.
+    ///
+    /// # Errors
+    /// `Corrupt` while damaged records hide that offset.
+    pub fn check_epoch_end(&self, epoch: LeaderEpoch) -> Result<(), LogError> {
+        match self.log.was_opened_damaged() {
+            true => self.epoch_end(epoch).map_or(Ok(()), |it| self.log.check_epoch_end(it.end.0)),
+            false => Ok(()),
+        }
+    }
+
     /// Compares the start of those epochs with the other replicas, and repairs a batch whose epoch is damaged.
     ///
     /// # Errors
@@ -309,6 +320,10 @@ impl OtherReplicas for WithStore<'_> {
                 }
             }
         })
+    }
+
+    fn vouches_for_unknown_epochs(&self, replica: usize) -> bool {
+        replica < self.replicas.count() && self.replicas.vouches_for_unknown_epochs(replica)
     }
 
     fn compaction(&self, replica: usize) -> Option<CompactionReport> {

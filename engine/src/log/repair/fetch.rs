@@ -8,7 +8,6 @@ use futures_util::future::LocalBoxFuture;
 use super::super::CompactionReport;
 use super::super::epochs::EpochCache;
 use super::Repairer;
-use super::health::Hole;
 use crate::batch::header::BatchHeader;
 use crate::batch::legacy::{stored_checksum_holds, stored_header};
 use crate::ids::Offset;
@@ -26,6 +25,12 @@ pub trait OtherReplicas {
         from: Offset,
         uncommitted: bool,
     ) -> LocalBoxFuture<'_, RepairResponse>;
+
+    /// Whether a replica's records may fill a hole whose leader epochs are unknown, although it does not know them to
+    /// be committed. It must have had every committed record.
+    fn vouches_for_unknown_epochs(&self, _replica: usize) -> bool {
+        false
+    }
 
     /// The state of compaction that a replica has reported in its last response. Apache Kafka and older
     /// releases do not report it.
@@ -67,8 +72,8 @@ pub(super) struct Wanted {
     epochs: RangeInclusive<i32>,
     /// Where the log's leader epochs begin.
     starts: EpochCache,
-    /// Whether an epoch may have begun in a hole, and so earlier than `starts` says.
-    are_starts_in_doubt: bool,
+    /// The holes of a range in which an epoch may have begun earlier than `starts` says. Empty for other ranges.
+    hiding: Vec<Range<i64>>,
 }
 
 /// Batches that continue a [`Wanted`] range.
@@ -84,19 +89,15 @@ pub(super) struct Piece {
 impl Repairer<'_> {
     pub(super) fn wanted(&self, offsets: Range<i64>) -> Wanted {
         let start = offsets.start.max(self.log.local_start());
-        let starts = self.log.epochs(Clone::clone);
-        let epochs = starts.at(start).unwrap_or(-1)..=starts.at(offsets.end).unwrap_or(i32::MAX);
-        // Recovery takes the first batch that it can read for the start of an epoch.
-        let may_hide_start = |hole: &Hole| {
-            let end = hole.offsets.end;
-            (start + 1..=offsets.end).contains(&end)
-                && end < self.log.log_end()
-                && starts.at(end) != starts.at(end - 1)
+        let (starts, end) =
+            (self.log.epochs(Clone::clone), self.log.end_with_hidden_start(offsets.end));
+        let epochs = starts.at(start).unwrap_or(-1)..=starts.at(end).unwrap_or(i32::MAX);
+        let mut later = starts.entries().iter().filter(|(_, at)| (start + 1..=end).contains(at));
+        let hiding = match later.any(|(_, at)| self.log.hides_start(*at)) {
+            true => self.log.segments.holes().into_iter().map(|hole| hole.offsets).collect(),
+            false => Vec::new(),
         };
-        let are_starts_in_doubt =
-            epochs.start() != epochs.end() && self.log.segments.holes().iter().any(may_hide_start);
-        let (floor, offsets) = (offsets.start, start..offsets.end);
-        Wanted { offsets, floor, epochs, starts, are_starts_in_doubt }
+        Wanted { offsets: start..offsets.end, floor: offsets.start, epochs, starts, hiding }
     }
 }
 
@@ -181,52 +182,21 @@ impl Wanted {
         // Offset and leader epoch identify a record on every replica, committed or not.
         let has_one_epoch = self.epochs.start() == self.epochs.end();
         let fetched = replicas.fetch(replica, Offset(from), has_one_epoch).await;
-        if has_one_epoch || fetched != RepairResponse::NotReached {
+        let can_identify = self.hiding.is_empty() || replicas.vouches_for_unknown_epochs(replica);
+        if has_one_epoch || fetched != RepairResponse::NotReached || !can_identify {
             return fetched;
         }
         // If this replica leads, the others cannot raise their high watermarks until it is repaired.
-        let Some(undisputed) = self.undisputed_end(replicas, replica, from).await else {
-            return fetched;
-        };
         let mut fetched = replicas.fetch(replica, Offset(from), true).await;
         if let RepairResponse::Batches(bytes) = &mut fetched {
-            let own = headers(bytes).take_while(|it| self.is_own(it, undisputed));
-            bytes.truncate(own.map(|it| it.size()).sum());
+            let fitting = headers(bytes).take_while(|header| {
+                let base = header.base_offset.0;
+                self.starts.at(base) == Some(header.leader_epoch.0)
+                    || self.hiding.iter().any(|hole| hole.contains(&base))
+            });
+            bytes.truncate(fitting.map(|header| header.size()).sum());
         }
         fetched
-    }
-
-    /// Whether a batch that may be uncommitted is the one that this log had.
-    fn is_own(&self, header: &BatchHeader, undisputed_end: i64) -> bool {
-        let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
-        // This log has every batch of the epoch that follows the range.
-        epoch == *self.epochs.end() || base < undisputed_end && self.starts.at(base) == Some(epoch)
-    }
-
-    /// The offset up to which no replica besides `source` shows an epoch that a hole has hidden, from `from`
-    /// on. The source's batches of the earlier epoch would be a diverged tail. `None` if a replica cannot tell.
-    async fn undisputed_end(
-        &self,
-        replicas: &dyn OtherReplicas,
-        source: usize,
-        from: i64,
-    ) -> Option<i64> {
-        let mut end = i64::MAX;
-        for replica in (0..replicas.count()).filter(|it| self.are_starts_in_doubt && *it != source)
-        {
-            let bytes = match replicas.fetch(replica, Offset(from), true).await {
-                RepairResponse::Batches(bytes) => bytes,
-                RepairResponse::NotReached => continue,
-                RepairResponse::Deleted | RepairResponse::Unavailable => return None,
-            };
-            let is_hidden = |it: &BatchHeader| {
-                let epoch = it.leader_epoch.0;
-                self.starts.at(it.base_offset.0) < Some(epoch) && epoch <= *self.epochs.end()
-            };
-            let last = headers(&bytes).take_while(|it| !is_hidden(it)).last();
-            end = end.min(last.map_or(from, |it| it.next_offset().0));
-        }
-        Some(end)
     }
 
     pub(super) fn advance(&mut self, piece: &Piece) {

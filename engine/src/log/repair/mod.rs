@@ -22,6 +22,7 @@
 //! | `recover`, `lost` | holes and missing segments that opening a log finds |
 //! | `listed` | the file that shows a missing segment in a compacted log |
 //! | `epoch_starts` | compares with the other replicas where leader epochs begin |
+//! | `hidden_epochs` | keeps followers from believing the start of an epoch that follows a hole |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
 //! | `markers` | ends the transactions whose markers are discarded |
 //! | `replay` | rebuilds the producer state and transaction indexes that a hole has falsified |
@@ -33,6 +34,7 @@ mod epoch_starts;
 mod examine;
 mod fetch;
 pub(super) mod health;
+mod hidden_epochs;
 mod index_entries;
 mod intact;
 pub(super) mod listed;
@@ -56,6 +58,7 @@ pub use fetch::{OtherReplicas, RepairResponse};
 pub(crate) use health::Alarm;
 
 use health::Hole;
+use hidden_epochs::DamageAtOpening;
 use marks::Marks;
 
 use super::site::Site;
@@ -72,6 +75,7 @@ pub(crate) struct Repair {
     replayed: Cell<u32>,
     /// Offsets of batches whose leader epoch has yet to be compared with the other replicas, newest first.
     doubted_epochs: RefCell<Vec<i64>>,
+    at_opening: DamageAtOpening,
     /// Whether a damaged entry of the metadata log's offset index was reported.
     has_reported_entry: Cell<bool>,
     /// The checksum of [`listed::FILE`], if there is one.
@@ -163,6 +167,7 @@ impl Log {
             marked.for_each(|segment| segment.health.suspect());
         }
         if self.needs_repair() {
+            self.repair.at_opening.log_end.set(Some(self.log_end()));
             self.site.cx.alarm.raise();
         }
     }
@@ -272,6 +277,7 @@ impl Repairer<'_> {
             };
             examined.await.inspect_err(|_: &LogError| segment.health.keep_suspicion())?;
         }
+        self.log.repair.at_opening.is_examined.set(true);
         self.save_marks().await
     }
 
@@ -281,14 +287,15 @@ impl Repairer<'_> {
         self.log.check_open()?;
         self.retry_unreadable().await;
         if self.log.config().cleanup_policy.compact && replicas.count() > 0 {
-            if !self.refetch_whole(replicas, i64::MAX).await? {
-                self.patch_ahead_of_refetch(replicas).await?;
-            }
+            self.refetch_whole(replicas, i64::MAX).await?;
         } else {
             self.repair_ranges(replicas).await?;
         }
         self.replay_marked().await?;
         self.save_marks().await?;
+        if !self.log.needs_repair() {
+            self.log.repair.at_opening.log_end.set(None);
+        }
         self.check_store_searched(replicas)
     }
 
@@ -299,10 +306,11 @@ impl Repairer<'_> {
             let holes = segment.health.holes();
             // `can_patch` comes before `removed_below`, which is only known from the responses.
             if holes.iter().any(|it| it.offsets.end >= self.log.high_watermark.get())
-                && holes.iter().all(|it| it.is_certain)
                 && self.can_patch(&segment, replicas).await
                 && holes.iter().all(|it| it.offsets.start >= self.removed_below(replicas))
             {
+                // A restart must not take the log for repaired.
+                self.save_marks().await?;
                 self.rewrite(&segment, Some(replicas), None).await?;
             }
         }

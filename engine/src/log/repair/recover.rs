@@ -152,7 +152,11 @@ pub(in crate::log) async fn relearn_epochs(
         loop {
             let header = match walk.next().await? {
                 Step::Batch(found) => found.header,
-                Step::Hole(_) => continue,
+                Step::Hole(_) => {
+                    // An epoch may begin in the hole, so the log must count as damaged from its start.
+                    segment.health.suspect();
+                    continue;
+                }
                 Step::End => break,
             };
             let (epoch, base) = (header.leader_epoch.0, header.base_offset.0);

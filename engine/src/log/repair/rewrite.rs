@@ -13,7 +13,7 @@ use super::super::segment::Segment;
 use super::super::{CompactionBounds, FileKind, aside};
 use super::Repairer;
 use super::epoch_starts::Correction;
-use super::fetch::{OtherReplicas, Piece, Wanted};
+use super::fetch::{OtherReplicas, Piece, RepairResponse, Wanted};
 use super::health::Hole;
 use super::markers::Loss;
 use super::raw::RawReader;
@@ -182,7 +182,11 @@ impl Repairer<'_> {
         while let Some(replicas) = replicas.filter(|_| !wanted.offsets.is_empty()) {
             self.log.check_open()?;
             let Some(piece) = wanted.fetch_from_any(replicas, self.may_be_empty(hole)).await else {
-                rewrite.keep_hole(hole);
+                // After some records, the next examination would take the rest for a gap of compaction.
+                let would_pass =
+                    rewrite.next > hole.offsets.start && self.log.config().cleanup_policy.compact;
+                rewrite
+                    .keep_hole(&Hole { is_certain: hole.is_certain || would_pass, ..hole.clone() });
                 return Ok(());
             };
             rewrite.push_piece(&mut wanted, &piece, |_| ()).await?;
@@ -276,6 +280,9 @@ impl Repairer<'_> {
             self.log.repair.marks.set_must_refetch(true);
         }
         let through = damaged.map_or(i64::MIN, |it| it.base).max(self.log.high_watermark.get() - 1);
+        if self.log.config().cleanup_policy.compact {
+            self.patch_ahead_of_refetch(replicas).await?;
+        }
         let mut old = self.log.segments.starting_at(self.log.log_start());
         old.pop();
         old.retain(|segment| segment.base <= through && segment.base < below);
@@ -306,6 +313,12 @@ impl Repairer<'_> {
             if !wanted.offsets.is_empty() && wanted.fetch_from(replicas, replica).await.is_none() {
                 return Ok(false);
             }
+        }
+        // The same holds for a replica that has not reached the end of these segments.
+        if let Some(end) = old.last().and_then(|last| self.log.segments.next_base(last))
+            && replicas.fetch(replica, Offset(end - 1), true).await == RepairResponse::NotReached
+        {
+            return Ok(false);
         }
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
         let (mut staged, mut first_removal) = (Vec::new(), None);

@@ -269,8 +269,8 @@ fn a_repair_begins_again_if_its_source_removes_a_tombstone_meanwhile() {
     world.flip_bit(node, &file(6, "log"), 900, 1).expect("there");
     on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
-        // The first fetch tries the hole, and the second gets the value.
-        let source = Source::new([&whole, &cleaned], 2, 5);
+        // The first fetches try the hole and the end of the log, and the third gets the value.
+        let source = Source::new([&whole, &cleaned], 3, 5);
         source.repair(&rt, &partition).await;
         assert_eq!(ranges(&partition), [(6, 7)]);
         source.repair(&rt, &partition).await;

@@ -7,16 +7,21 @@ use super::kit::*;
 use super::repair::{config, flip, ranges, unthrottled, whole_log};
 use super::restart::{on, world};
 use crate::batch::header::Batches;
-use crate::ids::Offset;
+use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{OtherReplicas, RepairResponse};
-use crate::rt::sim::Crash;
+use crate::rt::sim::{Crash, NodeId, World};
 
 /// The logs of replicas that know none of their records to be committed. `None` is a replica that is down.
+/// Only the last one was in sync.
 struct Uncommitted(Vec<Option<Vec<u8>>>);
 
 impl OtherReplicas for Uncommitted {
     fn count(&self) -> usize {
         self.0.len()
+    }
+
+    fn vouches_for_unknown_epochs(&self, replica: usize) -> bool {
+        replica + 1 == self.0.len()
     }
 
     fn fetch(
@@ -40,7 +45,7 @@ impl OtherReplicas for Uncommitted {
 }
 
 /// A log with one batch for each of these leader epochs.
-fn log_of(epochs: &'static [i32]) -> (crate::rt::sim::World, crate::rt::sim::NodeId, Vec<u8>) {
+fn log_of(epochs: &'static [i32]) -> (World, NodeId, Vec<u8>) {
     let (world, node) = world(34);
     let log = on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(config(), 0).await;
@@ -79,9 +84,16 @@ fn repair(own: &'static [i32], others: &[Option<&'static [i32]>]) -> Vec<(i64, i
         partition.scrub(&throttle).await.expect("scrubbed");
         partition.examine(&throttle).await.expect("examined");
         assert_eq!(ranges(&partition), [(2, 4)]);
+        let hides_end = || partition.check_epoch_end(LeaderEpoch(0)).is_err();
+        assert_eq!(
+            hides_end(),
+            own.len() > 4,
+            "only a later batch is taken for the start of an epoch"
+        );
         partition.repair(&others, &throttle).await.expect("repaired");
         let left = ranges(&partition);
         assert!(!left.is_empty() || whole_log(&partition).await == log, "other records were taken");
+        assert!(!left.is_empty() || !hides_end());
         left
     })
 }
@@ -89,14 +101,15 @@ fn repair(own: &'static [i32], others: &[Option<&'static [i32]>]) -> Vec<(i64, i
 #[test]
 fn the_epochs_that_the_log_knows_identify_its_records() {
     let own: &[i32] = &[0, 0, 0, 2];
-    assert_eq!(repair(own, &[None, Some(own)]), []);
+    assert_eq!(repair(own, &[Some(own), None]), []);
     assert_eq!(repair(own, &[Some(&[0, 0, 0, 0]), Some(&[0, 0, 0, 1])]), [(3, 4)]);
 }
 
 #[test]
-fn an_epoch_that_may_have_begun_in_the_hole_needs_the_word_of_every_replica() {
-    let (own, diverged): (&[i32], &[i32]) = (&[0, 0, 0, 2, 2], &[0, 0, 0, 0]);
-    assert_eq!(repair(own, &[Some(diverged), None]), [(2, 4)]);
-    assert_eq!(repair(own, &[Some(diverged), Some(&own[..4])]), []);
-    assert_eq!(repair(&[0, 0, 0, 0, 2], &[Some(diverged), Some(&[0])]), []);
+fn only_a_replica_that_was_in_sync_fills_a_hole_that_may_hide_an_epoch() {
+    let diverged: &[i32] = &[0, 0, 0, 0];
+    for own in [&[0, 0, 0, 2, 2], &[0, 0, 1, 1, 2], &[0, 0, 0, 0, 2]] {
+        assert_eq!(repair(own, &[Some(diverged), None]), [(2, 4)]);
+        assert_eq!(repair(own, &[Some(diverged), Some(&own[..4])]), []);
+    }
 }

@@ -25,6 +25,7 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
     let is_node = cx.is_node();
+    let is_follower = request.replica_id >= 0;
     for topic in &request.topics {
         let id = match is_node {
             true => cx.topic_id_for_node(topic.topic),
@@ -40,7 +41,7 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
                     scatter.add(
                         location.core,
                         slot,
-                        FindEpochEnd { key, known, requested: wanted },
+                        FindEpochEnd { key, known, requested: wanted, is_follower },
                     );
                     Ok(None)
                 }
@@ -85,6 +86,9 @@ impl Serve<ApiCore, ControlApis> for FindEpochEnds {
                     ..Access::LEADER
                 };
                 let partition = leadership::open(&core.broker, part.key, access)?;
+                if part.is_follower {
+                    partition.check_epoch_end(part.requested).map_err(|it| it.code())?;
+                }
                 let found =
                     partition.confirmed_epoch_end(part.requested).map_err(|it| it.code())?;
                 Ok(found.map(|end| within_cut(&core, &part, end)))

@@ -39,6 +39,8 @@ pub struct FindEpochEnd {
     pub known: LeaderEpoch,
     /// The epoch whose end offset is requested.
     pub requested: LeaderEpoch,
+    /// Whether the caller would truncate its replica at that offset.
+    pub is_follower: bool,
 }
 
 /// The end offset of each epoch, in request order; `None` if it is unknown.

@@ -190,6 +190,9 @@ pub(super) fn locate_and_track_follower(
     found.offsets = Some(partition.offsets());
     let last_epoch = Some(part.want.last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
     if last_epoch.is_some() || replica.is_some() {
+        if let Some(epoch) = last_epoch.filter(|_| replica.is_some()) {
+            partition.check_epoch_end(epoch).map_err(|error| error.code())?;
+        }
         let diverging = partition.diverging_epoch(part.want.from, last_epoch);
         found.diverging = diverging.map_err(|error| error.code())?;
         if found.diverging.is_some() {

@@ -128,6 +128,11 @@ fn witnesses(core: &BrokerCore, state: &image::Partition) -> impl Iterator<Item 
     all.copied().filter(|id| *id != core.node.id && state.replicas.contains(id))
 }
 
+/// Whether broker `id` is one of the [`witnesses`], or there is none.
+pub(super) fn is_best_source(core: &BrokerCore, state: &image::Partition, id: BrokerId) -> bool {
+    witnesses(core, state).next().is_none() || witnesses(core, state).any(|it| it == id)
+}
+
 /// Whether the log of every witness ends at or before `damage`.
 async fn all_lack(
     core: &BrokerCore,

@@ -43,6 +43,8 @@ pub(super) enum Response {
 
 struct Replica {
     id: BrokerId,
+    /// Whether the replica is among the [best sources](elections::is_best_source) of committed records.
+    is_best_source: bool,
     channel: RefCell<Option<Rc<Channel>>>,
     last: RefCell<Response>,
     bytes: Cell<u64>,
@@ -73,7 +75,8 @@ impl<'a> Replicas<'a> {
         let replica = |id| {
             let last = RefCell::new(Response::NotFetched);
             let (channel, bytes, compaction) = Default::default();
-            Replica { id, channel, last, bytes, compaction }
+            let is_best_source = elections::is_best_source(core, state, id);
+            Replica { id, is_best_source, channel, last, bytes, compaction }
         };
         Some(Self { core, key, partition, others: ids.into_iter().map(replica).collect() })
     }
@@ -119,7 +122,7 @@ impl<'a> Replicas<'a> {
             let why = match &*replica.last.borrow() {
                 Response::NotFetched => "was not needed".to_owned(),
                 Response::Records => "has other records there".to_owned(),
-                Response::Behind => "lacks them".to_owned(),
+                Response::Behind => "lacks them, or does not know them to be committed".to_owned(),
                 Response::Damaged => "is damaged too".to_owned(),
                 Response::Failed(why) => why.clone(),
             };
@@ -254,6 +257,11 @@ impl OtherReplicas for Replicas<'_> {
 
     fn compaction(&self, replica: usize) -> Option<CompactionReport> {
         self.others[replica].compaction.get()
+    }
+
+    /// Only a leader has to rely on that. Any other replica can wait for the leader's high watermark, or truncate.
+    fn vouches_for_unknown_epochs(&self, replica: usize) -> bool {
+        self.others[replica].is_best_source && self.partition.is_leader()
     }
 
     fn waits_for_store(&self) -> bool {
