@@ -1,6 +1,7 @@
 //! Brokers that have lost records or cannot serve, in a cluster of one controller and three brokers.
 
 mod damaged_leaders;
+mod random_damage;
 
 use std::cell::RefCell;
 use std::net::SocketAddr;

@@ -13,9 +13,9 @@ use wire::error_code::ErrorCode;
 use super::{Cluster, SECOND, SEGMENT, SOON, core, key};
 use crate::tests::produce_with_acks;
 
-const SMALL: usize = 8;
+pub(super) const SMALL: usize = 8;
 /// Three such batches fill a segment.
-const LARGE: usize = 300_000;
+pub(super) const LARGE: usize = 300_000;
 
 /// A batch whose key is `number`, and whose value repeats it.
 fn keyed(number: u8, bytes: usize) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn keyed(number: u8, bytes: usize) -> Vec<u8> {
     builder.build(&mut Codecs::default())
 }
 
-fn start(policy: &str) -> Cluster {
+pub(super) fn start(policy: &str) -> Cluster {
     let policy = format!("log.cleanup.policy={policy}");
     let keeps_leaders = "auto.leader.rebalance.enable=false";
     Cluster::start(&[&policy, keeps_leaders, "log.retention.ms=-1", "log.segment.bytes=1048576"])
