@@ -11,7 +11,9 @@ use crate::batch::ReadRange;
 use crate::batch::header::BatchHeader;
 use crate::error::{FollowError, LogError, ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{CompactionReport, OtherReplicas, RepairResponse, Throttle, UnconfirmedBatch};
+use crate::log::{
+    CompactionReport, EpochEnd, OtherReplicas, RepairResponse, Throttle, UnconfirmedBatch,
+};
 
 impl Partition {
     /// Whether damage is known or suspected.
@@ -180,6 +182,19 @@ impl Partition {
             true => self.epoch_end(epoch).map_or(Ok(()), |it| self.log.check_epoch_end(it.end.0)),
             false => Ok(()),
         }
+    }
+
+    /// The latest offset at which `epoch` can end, for a follower that [`Partition::check_epoch_end`] rejects. It
+    /// names that very epoch, so the follower truncates only its records from there on, which have certainly diverged.
+    #[must_use]
+    pub fn latest_epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
+        self.epoch_end(epoch).map(|found| EpochEnd { epoch, ..found })
+    }
+
+    /// Whether damaged records may hide where a leader epoch begins.
+    #[must_use]
+    pub fn hides_epoch_start(&self) -> bool {
+        self.log.hides_any_start()
     }
 
     /// Compares the start of those epochs with the other replicas, and repairs a batch whose epoch is damaged.

@@ -6,6 +6,9 @@
 
 use std::cell::Cell;
 
+use lean::Sort;
+
+use super::super::epochs::EpochCache;
 use super::health::Hole;
 use crate::error::LogError;
 use crate::log::Log;
@@ -17,6 +20,8 @@ pub(super) struct DamageAtOpening {
     pub(super) log_end: Cell<Option<i64>>,
     /// Whether the suspect segments have been examined since, so that their holes are known.
     pub(super) is_examined: Cell<bool>,
+    /// Whether a repair has learned of epochs that no checkpoint has yet.
+    has_unsaved_epochs: Cell<bool>,
 }
 
 impl Log {
@@ -34,6 +39,41 @@ impl Log {
         };
         let reason = format!("a leader epoch may begin in damaged records before offset {end}");
         Err(segment.corrupt(self.hole_at(end - 1).map_or(0, |hole| hole.bytes.start), &reason))
+    }
+
+    /// Whether a known hole may hide the start of an epoch.
+    pub(crate) fn hides_any_start(&self) -> bool {
+        self.was_opened_damaged()
+            && self.segments.holes().iter().any(|it| self.hides_start(it.offsets.end))
+    }
+
+    /// Adds the starts of epochs among batches that were fetched after so many `truncations`, and saves them. That
+    /// must precede the swap, because afterwards no hole would show a restart that the saved starts are wrong.
+    pub(super) async fn learn_hidden_epochs(
+        &self,
+        mut starts: Vec<(i32, i64)>,
+        truncations: u64,
+    ) -> Result<(), LogError> {
+        if truncations != self.truncations.get() {
+            return Err(LogError::Retry);
+        }
+        let is_unsaved = &self.repair.at_opening.has_unsaved_epochs;
+        self.epochs(|known| starts.extend_from_slice(known.entries()));
+        starts.cold_sort();
+        let mut merged = EpochCache::from_entries(starts);
+        merged.truncate_start(self.log_start());
+        let mut before = std::mem::replace(&mut self.state.borrow_mut().epochs, merged);
+        before.truncate_start(self.log_start());
+        if self.epochs(|now| *now != before) {
+            is_unsaved.set(true);
+            self.note_change();
+        }
+        if is_unsaved.get() {
+            self.keep_epochs().await;
+            self.checkpoint_all_changes().await?;
+            is_unsaved.set(false);
+        }
+        Ok(())
     }
 
     /// Whether the epoch that seems to begin at `offset` directly follows a hole that recovery may have skipped.

@@ -4,11 +4,9 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use lean::Sort;
 use smallvec::SmallVec;
 
 use super::super::clean::sink::Sink;
-use super::super::epochs::EpochCache;
 use super::super::segment::Segment;
 use super::super::{CompactionBounds, FileKind, aside};
 use super::Repairer;
@@ -423,7 +421,7 @@ impl Repairer<'_> {
     }
 
     async fn swap_in(&self, staged: Staged, truncations: u64) -> Result<(), LogError> {
-        let Staged { old, fresh, fetched_txn, mut epochs, fetched_bytes, has_lost } = staged;
+        let Staged { old, fresh, fetched_txn, epochs, fetched_bytes, has_lost } = staged;
         let cx = &self.log.site.cx;
         // Readers finish on the open file after its name belongs to the new segment.
         old.pin(cx);
@@ -450,16 +448,9 @@ impl Repairer<'_> {
             marks.insert(old.base);
             self.save_marks().await?;
         }
+        self.log.learn_hidden_epochs(epochs, truncations).await?;
         self.log.leave_journal().await?;
         self.log.swap(&fresh, std::slice::from_ref(&old), truncations).await?;
-        // Recovery could not see the epochs that began inside of a hole.
-        let mut state = self.log.state.borrow_mut();
-        epochs.extend_from_slice(state.epochs.entries());
-        epochs.cold_sort();
-        let log_start = state.log_start;
-        state.epochs = EpochCache::from_entries(epochs);
-        state.epochs.truncate_start(log_start);
-        drop(state);
         self.log.note_change();
         self.log.compaction.note_repair();
         cx.metrics.repaired_bytes.add(fetched_bytes);

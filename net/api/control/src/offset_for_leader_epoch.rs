@@ -86,8 +86,8 @@ impl Serve<ApiCore, ControlApis> for FindEpochEnds {
                     ..Access::LEADER
                 };
                 let partition = leadership::open(&core.broker, part.key, access)?;
-                if part.is_follower {
-                    partition.check_epoch_end(part.requested).map_err(|it| it.code())?;
+                if part.is_follower && partition.check_epoch_end(part.requested).is_err() {
+                    return Ok(partition.latest_epoch_end(part.requested));
                 }
                 let found =
                     partition.confirmed_epoch_end(part.requested).map_err(|it| it.code())?;

@@ -140,6 +140,8 @@ impl Author {
             self.add(self.pick(&["", "wait 1", "wait 20"]));
             self.add(self.pick(&["", "", "", "", "write one", "write all"]));
             self.add(&format!("boot {node}"));
+            // After a clean shutdown a damaged leader is elected at once, and knows of its damage from the start.
+            self.add(self.pick(&["", "", "", "", "wait 1, write one, stop blamed, boot blamed"]));
         }
     }
 }
@@ -259,6 +261,7 @@ impl Run {
         match who {
             "leader" => vec![self.leader],
             "deposed" => vec![self.deposed],
+            "blamed" => vec![self.blamed],
             "followers" => BROKERS.into_iter().filter(|it| *it != self.leader).collect(),
             _ => vec![who.parse().expect("a node")],
         }
@@ -500,7 +503,6 @@ fn one_bad_disk_loses_no_acknowledged_record_and_is_repaired() {
 }
 
 #[test]
-#[ignore = "fails until the repair is corrected"]
 fn a_crash_after_a_patch_does_not_bring_the_wrong_start_of_an_epoch_back() {
     replay(
         "delete small, prefer 3 2 1, depose, rejoin, write all 1, write all 1, cut leader followers, \
@@ -512,7 +514,6 @@ fn a_crash_after_a_patch_does_not_bring_the_wrong_start_of_an_epoch_back() {
 }
 
 #[test]
-#[ignore = "fails until the repair is corrected"]
 fn a_diverged_batch_that_reaches_beyond_the_hole_does_not_stall_the_repair() {
     replay(
         "delete small, write all 1, write all 1, kill 3, wait 12, cut leader followers, write one 3, depose, \
@@ -522,8 +523,23 @@ fn a_diverged_batch_that_reaches_beyond_the_hole_does_not_stall_the_repair() {
     );
 }
 
+/// The leader knows of its damage when it starts, and a later epoch follows the hole.
 #[test]
-#[ignore = "fails until the repair is corrected"]
+fn a_leader_that_doubts_its_epochs_is_repaired_whatever_the_follower_has_in_the_hole() {
+    let diverged = "cut leader followers, write one 3, depose, heal, write one 1, blame leader";
+    let same = "write all 1, blame leader, kill followers, wait 12";
+    for last in [diverged, same] {
+        replay(
+            &format!(
+                "delete small, write all 1, kill 3, wait 12, {last}, stop leader, flip 0 70 0, boot blamed, wait 3, \
+                 write one 1, stop blamed, boot blamed, wait 20"
+            ),
+            None,
+        );
+    }
+}
+
+#[test]
 fn a_hole_is_not_filled_from_a_replica_that_has_yet_to_truncate() {
     replay(
         "delete small, write all 1, write all 1, prefer 2 3 1, cut 1 2, cut 2 3, write one 1, depose, \
