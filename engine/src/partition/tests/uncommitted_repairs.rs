@@ -1,5 +1,6 @@
 //! Repair from records above the other replicas' high watermarks, where a leader epoch begins.
 
+use config::TopicConfig;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
@@ -112,4 +113,36 @@ fn only_a_replica_that_was_in_sync_fills_a_hole_that_may_hide_an_epoch() {
         assert_eq!(repair(own, &[Some(diverged), None]), [(2, 4)]);
         assert_eq!(repair(own, &[Some(diverged), Some(&own[..4])]), []);
     }
+}
+
+#[test]
+fn the_epochs_in_a_filled_hole_outlive_a_crash_before_the_end_of_the_repair() {
+    // The repair of a compacted log goes on until one replica has all of it.
+    fn compacted() -> TopicConfig {
+        let mut config = config();
+        config.cleanup_policy.compact = true;
+        config
+    }
+    let others = Uncommitted(vec![Some(log_of(&[0, 0, 1]).2)]);
+    let (world, node, _) = log_of(&[0, 0, 1, 2]);
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    flip(&world, node, 2, 900);
+    on(&world, node, async move |rt| {
+        let (partition, throttle) =
+            (Kit::start(&rt).await.open(compacted()).await.expect("opens"), unthrottled(&rt));
+        partition.examine(&throttle).await.expect("examined");
+        partition.log.checkpoint_all_changes().await.expect("saved with the wrong start");
+        partition.repair(&others, &throttle).await.expect("repaired");
+        assert!(ranges(&partition).is_empty() && partition.needs_repair());
+    });
+    world.crash(node, Crash::PowerLoss);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.open(compacted()).await.expect("opens");
+        assert_eq!(
+            partition.log.epochs(|epochs| epochs.entries().to_vec()),
+            [(0, 0), (1, 2), (2, 3)]
+        );
+    });
 }
