@@ -191,12 +191,6 @@ impl Partition {
         self.epoch_end(epoch).map(|found| EpochEnd { epoch, ..found })
     }
 
-    /// Whether damaged records may hide where a leader epoch begins.
-    #[must_use]
-    pub fn hides_epoch_start(&self) -> bool {
-        self.log.hides_any_start()
-    }
-
     /// Compares the start of those epochs with the other replicas, and repairs a batch whose epoch is damaged.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ pub trait OtherReplicas {
     ) -> LocalBoxFuture<'_, RepairResponse>;
 
     /// Whether a replica's records may fill a hole whose leader epochs are unknown, although it does not know them to
-    /// be committed. It must have had every committed record.
+    /// be committed. These replicas must have had every committed record between them, and all have to agree.
     fn vouches_for_unknown_epochs(&self, _replica: usize) -> bool {
         false
     }
@@ -189,14 +189,45 @@ impl Wanted {
         // If this replica leads, the others cannot raise their high watermarks until it is repaired.
         let mut fetched = replicas.fetch(replica, Offset(from), true).await;
         if let RepairResponse::Batches(bytes) = &mut fetched {
-            let fitting = headers(bytes).take_while(|header| {
-                let base = header.base_offset.0;
-                self.starts.at(base) == Some(header.leader_epoch.0)
-                    || self.hiding.iter().any(|hole| hole.contains(&base))
+            let agreed = self.count_agreed(replicas, replica, from, bytes).await;
+            let fitting = headers(bytes).enumerate().take_while(|(index, header)| {
+                let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+                match self.hiding.iter().any(|hole| hole.contains(&base)) {
+                    // This log had every batch of the epoch that follows the hole.
+                    true => *index < agreed || epoch == *self.epochs.end(),
+                    false => self.starts.at(base) == Some(epoch),
+                }
             });
-            bytes.truncate(fitting.map(|header| header.size()).sum());
+            bytes.truncate(fitting.map(|(_, header)| header.size()).sum());
         }
         fetched
+    }
+
+    /// How many of the `batches` that `source` has from offset `from` on are contradicted by no other replica that
+    /// vouches. One that does not respond might contradict all: the source may have yet to truncate a diverged tail.
+    async fn count_agreed(
+        &self,
+        replicas: &dyn OtherReplicas,
+        source: usize,
+        from: i64,
+        batches: &[u8],
+    ) -> usize {
+        let (mut agreed, count) =
+            (usize::MAX, if self.hiding.is_empty() { 0 } else { replicas.count() });
+        for other in
+            (0..count).filter(|it| *it != source && replicas.vouches_for_unknown_epochs(*it))
+        {
+            let identity = |it: BatchHeader| (it.base_offset, it.leader_epoch);
+            agreed = agreed.min(match replicas.fetch(other, Offset(from), true).await {
+                RepairResponse::Batches(theirs) => {
+                    let pairs = headers(batches).map(identity).zip(headers(&theirs).map(identity));
+                    pairs.take_while(|(one, other)| one == other).count()
+                }
+                RepairResponse::NotReached => usize::MAX,
+                RepairResponse::Deleted | RepairResponse::Unavailable => 0,
+            });
+        }
+        agreed
     }
 
     pub(super) fn advance(&mut self, piece: &Piece) {

@@ -41,12 +41,6 @@ impl Log {
         Err(segment.corrupt(self.hole_at(end - 1).map_or(0, |hole| hole.bytes.start), &reason))
     }
 
-    /// Whether a known hole may hide the start of an epoch.
-    pub(crate) fn hides_any_start(&self) -> bool {
-        self.was_opened_damaged()
-            && self.segments.holes().iter().any(|it| self.hides_start(it.offsets.end))
-    }
-
     /// Adds the starts of epochs among batches that were fetched after so many `truncations`, and saves them. That
     /// must precede the swap, because afterwards no hole would show a restart that the saved starts are wrong.
     pub(super) async fn learn_hidden_epochs(

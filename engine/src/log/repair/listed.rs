@@ -1,4 +1,5 @@
-//! `segments.odradek` in a compacted partition's directory: the closed segments that had records when it was written.
+//! `segments.odradek` in a compacted partition's directory: the closed segments that had records when it was written,
+//! and the active one.
 //!
 //! Without this list, the gap that a lost segment leaves would look like the result of compaction. The list may be out
 //! of date, because nothing waits for it to be written and older releases do not write it. So it only names the
@@ -53,15 +54,16 @@ impl Log {
             return None;
         }
         let mut closed = self.segments.all();
-        closed.pop();
+        let active = closed.pop();
         // Empty segments are not listed. Compaction can merge one into its predecessor without a trace, and it
         // would then look lost.
         closed.retain(|segment| segment.size() > 0);
         if closed.is_empty() {
             return None;
         }
+        // The active segment is listed ahead of its roll, because a crash may come before the next list is written.
         let mut payload = owner(&self.site);
-        payload.extend(closed.iter().flat_map(|segment| segment.base.to_le_bytes()));
+        payload.extend(closed.iter().chain(&active).flat_map(|segment| segment.base.to_le_bytes()));
         let file = own::encode(KIND, &payload);
         (self.repair.saved_list.get() != Some(crc32fast::hash(&file))).then_some(file)
     }

@@ -13,7 +13,7 @@ use crate::log::{OtherReplicas, RepairResponse};
 use crate::rt::sim::{Crash, NodeId, World};
 
 /// The logs of replicas that know none of their records to be committed. `None` is a replica that is down.
-/// Only the last one was in sync.
+/// The first one was not in sync, unless it is the only one.
 struct Uncommitted(Vec<Option<Vec<u8>>>);
 
 impl OtherReplicas for Uncommitted {
@@ -22,7 +22,7 @@ impl OtherReplicas for Uncommitted {
     }
 
     fn vouches_for_unknown_epochs(&self, replica: usize) -> bool {
-        replica + 1 == self.0.len()
+        replica > 0 || self.0.len() == 1
     }
 
     fn fetch(
@@ -113,6 +113,16 @@ fn only_a_replica_that_was_in_sync_fills_a_hole_that_may_hide_an_epoch() {
         assert_eq!(repair(own, &[Some(diverged), None]), [(2, 4)]);
         assert_eq!(repair(own, &[Some(diverged), Some(&own[..4])]), []);
     }
+}
+
+#[test]
+fn the_replicas_that_were_in_sync_must_agree_on_batches_of_earlier_epochs() {
+    let (own, diverged): (&[i32], &[i32]) = (&[0, 0, 1, 1, 2], &[0, 0, 0, 0]);
+    assert_eq!(repair(own, &[None, Some(diverged), None]), [(2, 4)]);
+    assert_eq!(repair(own, &[None, Some(diverged), Some(own)]), [(2, 4)]);
+    assert_eq!(repair(own, &[None, Some(own), Some(&own[..3])]), []);
+    let own: &[i32] = &[0, 0, 2, 2, 2];
+    assert_eq!(repair(own, &[None, Some(diverged), Some(own)]), []);
 }
 
 #[test]

@@ -160,10 +160,6 @@ async fn stays_withheld(
     replicas: &Replicas<'_>,
 ) -> bool {
     let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return false };
-    if awaits_witness(core, partition, state, replicas) {
-        core.repairs.withheld.borrow_mut().insert(key, core.rt.now() + WITHHELD_MAX);
-        return true;
-    }
     let (is_late, others) = (core.rt.now() >= until, Others::of(core, state, replicas));
     let damage = uncommitted_damage(partition).filter(|_| !state.isr.contains(&core.node.id));
     let truncates = match damage.filter(|_| state.leader.is_none() && others.lack_them()) {
@@ -191,26 +187,6 @@ async fn stays_withheld(
         Some(_) => !others.are_damaged && !is_late,
         None => partition.is_suspect() && !is_late,
     }
-}
-
-/// Whether a replica that does not know its own leader epochs stays withheld, however long all witnesses are absent.
-/// It could win a comparison with the first of them, and would then have to take whatever that one has. The wait costs
-/// nothing, because the election needs a witness's log too.
-fn awaits_witness(
-    core: &BrokerCore,
-    partition: &Partition,
-    state: &image::Partition,
-    replicas: &Replicas<'_>,
-) -> bool {
-    let (config, me) = (partition.config(), core.node.id);
-    let needs_witness = config.min_insync_replicas > 1
-        && !config.unclean_leader_election_enable
-        && state.leader.is_none()
-        && !state.elr.contains(&me);
-    needs_witness
-        && partition.hides_epoch_start()
-        && witnesses(core, state).next().is_some()
-        && witnesses(core, state).all(|id| replicas.is_absent(id))
 }
 
 /// The start of the first damaged range that lies above the high watermark.

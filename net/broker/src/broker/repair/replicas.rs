@@ -37,9 +37,7 @@ pub(super) enum Response {
     /// The replica has no record at the offset, or does not know it to be committed.
     Behind,
     Damaged,
-    /// The replica is fenced or unreachable. It is not tried again in this attempt.
-    Absent(String),
-    /// The replica rejects the fetch. It is not tried again either.
+    /// The replica is fenced, unreachable, or rejects the fetch. It is not tried again in this attempt.
     Failed(String),
 }
 
@@ -101,10 +99,6 @@ impl<'a> Replicas<'a> {
         self.others.iter().any(|it| it.id == id && *it.last.borrow() == Response::Behind)
     }
 
-    pub(super) fn is_absent(&self, id: BrokerId) -> bool {
-        self.others.iter().any(|it| it.id == id && matches!(*it.last.borrow(), Response::Absent(_)))
-    }
-
     /// Whether the log of broker `id` ends between `committed` and `end`, both included.
     ///
     /// [`Response::Behind`] does not prove that. It may be about another offset, or about a record above that
@@ -130,7 +124,7 @@ impl<'a> Replicas<'a> {
                 Response::Records => "has other records there".to_owned(),
                 Response::Behind => "lacks them, or does not know them to be committed".to_owned(),
                 Response::Damaged => "is damaged too".to_owned(),
-                Response::Absent(why) | Response::Failed(why) => why.clone(),
+                Response::Failed(why) => why.clone(),
             };
             format!("broker {} {why}", replica.id.0)
         });
@@ -148,9 +142,7 @@ impl<'a> Replicas<'a> {
         from: Offset,
         uncommitted: bool,
     ) -> RepairResponse {
-        if matches!(*replica.last.borrow(), Response::Absent(_) | Response::Failed(_))
-            || self.core.is_draining()
-        {
+        if matches!(*replica.last.borrow(), Response::Failed(_)) || self.core.is_draining() {
             return RepairResponse::Unavailable;
         }
         let throttle = self.core.replica_throttle(Side::Follower).filter(|throttle| {
@@ -179,7 +171,7 @@ impl<'a> Replicas<'a> {
             Ok((code, _)) => {
                 (Response::Failed(format!("responds {}", code.name())), RepairResponse::Unavailable)
             }
-            Err(why) => (Response::Absent(why), RepairResponse::Unavailable),
+            Err(why) => (Response::Failed(why), RepairResponse::Unavailable),
         };
         *replica.last.borrow_mut() = response;
         fetched

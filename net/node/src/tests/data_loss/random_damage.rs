@@ -46,8 +46,6 @@ impl Author {
         let size = author.pick(&["small", "small", "small", "large"]);
         author.add(&format!("{policy} {size}"));
         (0..3 + author.below(8)).for_each(|_| author.history());
-        // A compacted log does not notice the loss of a segment that was closed just before a crash. That is a known limit.
-        author.add(if (policy, size) == ("compact", "large") { "wait 1" } else { "" });
         author.outage();
         author.damage(size == "large");
         author.add("heal");
@@ -539,6 +537,14 @@ fn a_leader_that_doubts_its_epochs_is_repaired_whatever_the_follower_has_in_the_
             None,
         );
     }
+}
+
+#[test]
+fn a_compacted_log_notices_the_loss_of_a_segment_that_was_closed_just_before_a_crash() {
+    replay(
+        &format!("compact large, {}blame 2, kill 2, lose segment 1", "write all 1, ".repeat(7)),
+        None,
+    );
 }
 
 #[test]
