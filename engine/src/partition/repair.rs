@@ -191,6 +191,28 @@ impl Partition {
         self.epoch_end(epoch).map(|found| EpochEnd { epoch, ..found })
     }
 
+    /// Like [`Partition::diverging_epoch`], for a replica that truncates at the result, or else counts as a copy.
+    ///
+    /// # Errors
+    /// Also those of [`Partition::check_epoch_end`], unless the follower has certainly diverged.
+    #[inline]
+    pub fn diverging_epoch_of_follower(
+        &self,
+        from: Offset,
+        last_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<EpochEnd>, ReadError> {
+        if let Some(epoch) = last_epoch
+            && let Err(error) = self.check_epoch_end(epoch)
+        {
+            return self
+                .latest_epoch_end(epoch)
+                .filter(|it| it.end < from)
+                .map(Some)
+                .ok_or(error.into());
+        }
+        self.diverging_epoch(from, last_epoch)
+    }
+
     /// Compares the start of those epochs with the other replicas, and repairs a batch whose epoch is damaged.
     ///
     /// # Errors

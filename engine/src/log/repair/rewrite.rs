@@ -295,6 +295,28 @@ impl Repairer<'_> {
         Ok(false)
     }
 
+    /// Tries the holes of the `old` segments and their end. There a replica is most likely damaged or behind, and
+    /// finding that out must not cost a full download.
+    async fn may_supply(
+        &self,
+        old: &[Rc<Segment>],
+        replicas: &dyn OtherReplicas,
+        replica: usize,
+    ) -> bool {
+        for hole in old.iter().flat_map(|segment| segment.health.holes()) {
+            let wanted = self.wanted(hole.offsets);
+            if !wanted.offsets.is_empty() && wanted.fetch_from(replicas, replica).await.is_none() {
+                return false;
+            }
+        }
+        match old.last().and_then(|last| self.log.segments.next_base(last)) {
+            Some(end) => {
+                replicas.fetch(replica, Offset(end - 1), true).await != RepairResponse::NotReached
+            }
+            None => true,
+        }
+    }
+
     /// Refetches the `old` segments from one replica. Returns false if it cannot supply all of
     /// them. A replaced segment is removed from `old`, because its file stays open until the last reference is dropped.
     async fn refetch_from(
@@ -304,18 +326,7 @@ impl Repairer<'_> {
     ) -> Result<bool, LogError> {
         let (cx, truncations) = (&self.log.site.cx, self.log.truncations.get());
         let Some(first) = old.first() else { return Ok(true) };
-        // Try the holes first: the replica is most likely damaged at the same offsets, and finding
-        // that out must not cost a full download.
-        for hole in old.iter().flat_map(|segment| segment.health.holes()) {
-            let wanted = self.wanted(hole.offsets);
-            if !wanted.offsets.is_empty() && wanted.fetch_from(replicas, replica).await.is_none() {
-                return Ok(false);
-            }
-        }
-        // The same holds for a replica that has not reached the end of these segments.
-        if let Some(end) = old.last().and_then(|last| self.log.segments.next_base(last))
-            && replicas.fetch(replica, Offset(end - 1), true).await == RepairResponse::NotReached
-        {
+        if !self.may_supply(old, replicas, replica).await {
             return Ok(false);
         }
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));

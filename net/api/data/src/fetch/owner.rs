@@ -190,14 +190,10 @@ pub(super) fn locate_and_track_follower(
     found.offsets = Some(partition.offsets());
     let last_epoch = Some(part.want.last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
     if last_epoch.is_some() || replica.is_some() {
-        if let Some(epoch) = last_epoch.filter(|_| replica.is_some())
-            && let Err(error) = partition.check_epoch_end(epoch)
-        {
-            found.diverging =
-                partition.latest_epoch_end(epoch).filter(|it| it.end < part.want.from);
-            return found.diverging.map(drop).ok_or_else(|| error.code());
-        }
-        let diverging = partition.diverging_epoch(part.want.from, last_epoch);
+        let diverging = match replica {
+            Some(_) => partition.diverging_epoch_of_follower(part.want.from, last_epoch),
+            None => partition.diverging_epoch(part.want.from, last_epoch),
+        };
         found.diverging = diverging.map_err(|error| error.code())?;
         if found.diverging.is_some() {
             return Ok(());
