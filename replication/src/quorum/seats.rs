@@ -148,16 +148,15 @@ pub fn lost_votes(
     })
 }
 
-/// The members that are controllers, have no vote, and do not fetch. One of them may be listening
-/// for its cluster with an empty disk. The leader contacts silent voters anyway.
+/// The members that are controllers, and do not fetch. One of them may be listening for its cluster with an
+/// empty disk.
 #[must_use]
 pub fn absent(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Vec<BrokerId> {
     let is_absent = |id: &BrokerId| {
         let fetches = |it: &ReplicaDescription| it.id == *id && is_recent(it.last_fetch_ms, now_ms);
         Note::Member(*id).is_set(image)
             && *id != quorum.leader
-            && quorum.voters.iter().all(|voter| voter.id != *id)
-            && !quorum.observers.iter().any(fetches)
+            && !quorum.voters.iter().chain(&quorum.observers).any(fetches)
     };
     image.controllers().iter().map(|controller| controller.id).filter(is_absent).collect()
 }

@@ -7,11 +7,16 @@
 //!
 //! Without a leader no stored address can change. So if another node or none responds at a voter's address, a
 //! candidate searches for that voter at the other known addresses.
+//!
+//! A voter that has moved registers at once, but updates the voter set only later. If it stops in between, its
+//! registration has the newer address.
 
 use engine::ids::BrokerId;
 use lean::{SortedMap, SortedSet};
+use net_core::core::Core;
 use net_core::peer::{Endpoint, Peer};
 use replication::controller::notes::Note;
+use replication::image::Image;
 use replication::quorum::{LeaderAndEpoch, VoterEndpoint};
 use wire::plant::PlantedBug;
 
@@ -90,12 +95,7 @@ impl MetadataReplica {
 
     /// The address in a controller's registration.
     pub(super) fn registered_address(&self, controller: BrokerId) -> Option<Endpoint> {
-        let name = self.core.node.config.controller_listener_name();
-        self.committed(|loader| {
-            let all = &loader.image().controllers().get(controller)?.endpoints;
-            let named = all.iter().find(|it| it.name.eq_ignore_ascii_case(name)).or(all.first())?;
-            Some(Endpoint { host: named.host.to_string(), port: named.port })
-        })
+        self.committed(|loader| registered_in(loader.image(), &self.core, controller))
     }
 
     /// Records the leader's address as given in a request or response.
@@ -128,12 +128,16 @@ impl MetadataReplica {
             .then(|| address.endpoint.clone())
     }
 
-    /// The addresses at which a voter may be that is not at its own: those of all voters, and the
-    /// controller ports of the join addresses.
+    /// The addresses at which a voter may be that is not at its own: the stored and the registered ones of all
+    /// voters, and the controller ports of the join addresses.
     pub(super) fn possible_addresses(&self) -> SortedSet<Endpoint> {
         let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
-        let stored = voters.into_iter().filter_map(|id| self.stored_address(id));
-        stored.chain(self.join_controllers()).collect()
+        // After a restart, nothing that follows the last snapshot counts as committed until there is a leader.
+        let replayed = |id| self.follower_state.replayed_addresses.get(&id).cloned();
+        let known = voters
+            .into_iter()
+            .flat_map(|id| [self.stored_address(id), self.registered_address(id), replayed(id)]);
+        known.flatten().chain(self.join_controllers()).collect()
     }
 
     /// The addresses at which a follower asks for the leader. The join addresses are among them only once it has
@@ -191,4 +195,12 @@ impl MetadataReplica {
             Some(voters.iter().find(|voter| voter.id == controller.0)?.address.clone())
         })
     }
+}
+
+/// The address at which the node of `core` connects to a controller, by its registration in `image`.
+pub(super) fn registered_in(image: &Image, core: &Core, controller: BrokerId) -> Option<Endpoint> {
+    let name = core.node.config.controller_listener_name();
+    let all = &image.controllers().get(controller)?.endpoints;
+    let named = all.iter().find(|it| it.name.eq_ignore_ascii_case(name)).or(all.first())?;
+    Some(Endpoint { host: named.host.to_string(), port: named.port })
 }

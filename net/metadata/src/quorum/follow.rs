@@ -30,6 +30,7 @@ use wire::primitives::Uuid;
 
 pub(super) use self::error::{FollowError, defect};
 use super::MetadataReplica;
+use super::addresses::registered_in;
 use super::closed_leader::LeaderCheck;
 use super::conflict::Conflicts;
 use super::foreign::Foreign;
@@ -74,6 +75,8 @@ pub(super) struct FollowerState {
     pub(super) ended: Cell<bool>,
     /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
     pub(super) replayed_incarnation: Option<Uuid>,
+    /// The controllers' registered addresses in the log at the start.
+    pub(super) replayed_addresses: SortedMap<BrokerId, Endpoint>,
     pub(super) proof: Proof,
     pub(super) conflicts: Conflicts,
     pub(super) leader_check: LeaderCheck,
@@ -88,8 +91,12 @@ impl FollowerState {
         replayed: &ReplayedMetadata,
     ) -> Result<Self, BootError> {
         let proof = Proof::open(core, dirs, log, replayed).await?;
-        let replayed_incarnation = incarnation(replayed.loader.image(), core.node.id);
-        Ok(Self { replayed_incarnation, proof, ..Self::default() })
+        let image = replayed.loader.image();
+        let replayed_incarnation = incarnation(image, core.node.id);
+        let ids = image.controllers().iter().map(|it| it.id);
+        let replayed_addresses =
+            ids.filter_map(|id| Some((id, registered_in(image, core, id)?))).collect();
+        Ok(Self { replayed_incarnation, replayed_addresses, proof, ..Self::default() })
     }
 }
 

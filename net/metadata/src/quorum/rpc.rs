@@ -91,18 +91,24 @@ impl MetadataReplica {
         join_all(probes).await;
     }
 
-    /// Announces this leader to a controller that does not vote. If it has lost its disk, it learns
+    /// Announces this leader to a controller at its registered address. If it has lost its disk, it learns
     /// of its cluster in this way. The response does not matter.
     pub(crate) fn invite(self: &Rc<Self>, id: BrokerId) {
         let Some((endpoint, epoch)) = self.registered_address(id).zip(self.leader_epoch()) else {
             return;
         };
+        // The quorum calls a silent voter anyway, but only at its address in the voter set.
+        let directory = self.quorum.borrow().voters().voters.get(&id).map(|it| it.directory);
+        let receiver = directory.map(|directory| ReplicaKey { id, directory });
+        if receiver.is_some() && self.address_of(id).as_ref() == Some(&endpoint) {
+            return;
+        }
         let replica = Rc::clone(self);
         let inviting = async move {
             let (peers, node) = (&replica.core.peers.controllers, &replica.core.node);
             let endpoint = &replica.core.peers.node_at(id, endpoint);
             let absent = Voter { peers, endpoint, node, id };
-            let request = Request::BeginEpoch { leader: node.id, epoch, receiver: None };
+            let request = Request::BeginEpoch { leader: node.id, epoch, receiver };
             if let Err(error) = absent.call(&request).await {
                 absent.notify_occupant(&error, &request).await;
             }

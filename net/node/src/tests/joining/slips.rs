@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use engine::ids::{LeaderEpoch, PartitionId};
+use engine::ids::{BrokerId, LeaderEpoch, PartitionId};
 use engine::partition::FollowerSpec;
 use engine::rt::Rt;
 use engine::rt::sim::Backup;
@@ -13,6 +13,7 @@ use wire::msg::begin_quorum_epoch::{BeginQuorumEpochRequest, LeaderEndpoint};
 use wire::msg::describe_facts::{DescribeFactsRequest, DescribeFactsResponse, section};
 
 use super::*;
+use crate::testing::Lines;
 
 const ID: &str = "cluster.id=MkU3OEVBNTcwNTJENDM2Qg";
 /// With these, the metadata log soon starts behind what other nodes have.
@@ -597,4 +598,64 @@ fn voters_that_return_at_each_others_addresses_elect_a_leader() {
     }
     machines.until_voters(&[1, 2, 3]);
     assert_eq!([1, 2, 0].map(id), before);
+}
+
+/// Three voters. The first has moved to the fourth machine and has registered there, but was killed before it
+/// could update the voter set.
+fn with_half_moved_voter() -> Machines {
+    // Two timers decide whether the registration comes first.
+    (1..=20).find_map(move_voter_half).expect("one seed registers first")
+}
+
+fn move_voter_half(seed: u64) -> Option<Machines> {
+    let lines = Lines::of("has moved to new endpoints");
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let machines = Machines::new(seed);
+    machines.boot(0, &[CLUSTER, ID]);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    // As a follower, the voter finds the leader at once after its next start.
+    machines.kill(0);
+    machines.until("another voter leads", || quorum().is_some());
+    machines.boot(0, &[CLUSTER, ID]);
+    machines.until("it follows", || id(0).is_some());
+    machines.restore(3, &machines.back_up(0));
+    machines.boot(3, &[CLUSTER, ID]);
+    let host = machines.addr(3).ip().to_string();
+    let has_registered = |core: &Rc<ApiCore>| {
+        let image = core.image();
+        let registered = image.controllers().get(BrokerId(1));
+        registered.is_some_and(|it| it.endpoints.iter().any(|it| *it.host == *host))
+    };
+    (0..1_000).find(|_| {
+        machines.pass(Duration::from_millis(10));
+        serving().iter().any(has_registered)
+    })?;
+    machines.kill(3);
+    machines.create(1, "orders");
+    (1..3).for_each(|machine| machines.kill(machine));
+    lines.take().is_empty().then_some(machines)
+}
+
+#[test]
+fn an_emptied_voter_is_stopped_at_the_address_that_only_its_registration_has() {
+    for (settings, reason) in [
+        (&[CLUSTER, ID][..], "is the active controller"),
+        (&[CLUSTER], "expects one of its controllers"),
+    ] {
+        let mut machines = with_half_moved_voter();
+        machines.replace_disk(3, settings);
+        machines.until("the second cluster serves", || id(3).is_some());
+        (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+        let (_, why) = machines.exit(3);
+        assert!(why.contains(reason), "{why}");
+    }
+}
+
+#[test]
+fn a_candidate_finds_a_voter_at_the_address_that_only_its_registration_has() {
+    let machines = with_half_moved_voter();
+    machines.boot(1, &[&machines.join(0)]);
+    machines.boot(3, &[CLUSTER, ID]);
+    machines.until("the two serve", || has_topic(1, "orders") && has_topic(3, "orders"));
 }
