@@ -74,6 +74,8 @@ pub(super) struct Wanted {
     starts: EpochCache,
     /// The holes of a range in which an epoch may have begun earlier than `starts` says. Empty for other ranges.
     hiding: Vec<Range<i64>>,
+    /// The leader epoch and the offset of the intact batch that follows the last hole which may hide such a start.
+    anchor: Option<(i32, i64)>,
 }
 
 /// Batches that continue a [`Wanted`] range.
@@ -92,12 +94,13 @@ impl Repairer<'_> {
         let (starts, end) =
             (self.log.epochs(Clone::clone), self.log.end_with_hidden_start(offsets.end));
         let epochs = starts.at(start).unwrap_or(-1)..=starts.at(end).unwrap_or(i32::MAX);
-        let mut later = starts.entries().iter().filter(|(_, at)| (start + 1..=end).contains(at));
-        let hiding = match later.any(|(_, at)| self.log.hides_start(*at)) {
-            true => self.log.segments.holes().into_iter().map(|hole| hole.offsets).collect(),
-            false => Vec::new(),
+        let later = starts.entries().iter().filter(|(_, at)| (start + 1..=end).contains(at));
+        let anchor = later.copied().rfind(|(_, at)| self.log.hides_start(*at));
+        let hiding = match anchor {
+            Some(_) => self.log.segments.holes().into_iter().map(|hole| hole.offsets).collect(),
+            None => Vec::new(),
         };
-        Wanted { offsets: start..offsets.end, floor: offsets.start, epochs, starts, hiding }
+        Wanted { offsets: start..offsets.end, floor: offsets.start, epochs, starts, hiding, anchor }
     }
 }
 
@@ -186,7 +189,9 @@ impl Wanted {
         if has_one_epoch || fetched != RepairResponse::NotReached || !can_identify {
             return fetched;
         }
-        // If this replica leads, the others cannot raise their high watermarks until it is repaired.
+        // If this replica leads, the others cannot raise their high watermarks until it is repaired. The proof comes
+        // before the batches, or it could vouch for a diverged tail that the source has replaced in between.
+        let same_below = self.same_below(replicas, replica).await;
         let mut fetched = replicas.fetch(replica, Offset(from), true).await;
         if let RepairResponse::Batches(bytes) = &mut fetched {
             let agreed = self.count_agreed(replicas, replica, from, bytes).await;
@@ -194,13 +199,29 @@ impl Wanted {
                 let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
                 match self.hiding.iter().any(|hole| hole.contains(&base)) {
                     // This log had every batch of the epoch that follows the hole.
-                    true => *index < agreed || epoch == *self.epochs.end(),
+                    true => base < same_below || *index < agreed || epoch == *self.epochs.end(),
                     false => self.starts.at(base) == Some(epoch),
                 }
             });
             bytes.truncate(fitting.map(|(_, header)| header.size()).sum());
         }
         fetched
+    }
+
+    /// The offset below which `source` is proven to have the records that this log had. Two logs that have the same
+    /// leader epoch at one offset are equal up to it, whatever a third one has.
+    async fn same_below(&self, replicas: &dyn OtherReplicas, source: usize) -> i64 {
+        let Some((epoch, offset)) = self.anchor else { return i64::MIN };
+        match replicas.fetch(source, Offset(offset), true).await {
+            RepairResponse::Batches(bytes)
+                if headers(&bytes)
+                    .next()
+                    .is_some_and(|it| (it.leader_epoch.0, it.base_offset.0) == (epoch, offset)) =>
+            {
+                offset
+            }
+            _ => i64::MIN,
+        }
     }
 
     /// How many of the `batches` that `source` has from offset `from` on are contradicted by no other replica that

@@ -119,10 +119,18 @@ fn only_a_replica_that_was_in_sync_fills_a_hole_that_may_hide_an_epoch() {
 fn the_replicas_that_were_in_sync_must_agree_on_batches_of_earlier_epochs() {
     let (own, diverged): (&[i32], &[i32]) = (&[0, 0, 1, 1, 2], &[0, 0, 0, 0]);
     assert_eq!(repair(own, &[None, Some(diverged), None]), [(2, 4)]);
-    assert_eq!(repair(own, &[None, Some(diverged), Some(own)]), [(2, 4)]);
-    assert_eq!(repair(own, &[None, Some(own), Some(&own[..3])]), []);
+    assert_eq!(repair(own, &[None, Some(diverged), Some(&own[..4])]), [(2, 4)]);
+    assert_eq!(repair(own, &[None, Some(&own[..4]), Some(&own[..3])]), []);
     let own: &[i32] = &[0, 0, 2, 2, 2];
+    assert_eq!(repair(own, &[None, Some(diverged), Some(&own[..4])]), []);
+}
+
+#[test]
+fn a_replica_that_has_the_batch_after_the_hole_needs_no_agreement() {
+    let (own, diverged): (&[i32], &[i32]) = (&[0, 0, 1, 1, 2], &[0, 0, 0, 0, 0]);
     assert_eq!(repair(own, &[None, Some(diverged), Some(own)]), []);
+    assert_eq!(repair(own, &[None, None, Some(own)]), []);
+    assert_eq!(repair(own, &[None, None, Some(diverged)]), [(2, 4)]);
 }
 
 #[test]
