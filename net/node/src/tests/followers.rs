@@ -340,6 +340,29 @@ fn a_reassigned_replica_does_not_fetch_while_another_core_opens_logs() {
 }
 
 #[test]
+fn a_fetcher_goes_on_during_a_slow_truncation() {
+    let lines = Lines::of("where the log diverges");
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let (node, log, _) = following();
+    reaches(&node, &log, (3, 0));
+    let latency = Duration::from_millis(200);
+    node.world.set_disk(node.node, Path::new("/"), |disk| {
+        (disk.latency_min, disk.latency_max) = (latency, latency);
+    });
+    *log.borrow_mut() = Log { epochs: vec![0], ..Log::default() };
+    assert!(
+        node.world.run_until(Duration::from_secs(30), || log.borrow().requested.contains(&(1, 0)))
+    );
+    let meanwhile = log.borrow().requested.iter().filter(|it| **it == (3, 0)).count();
+    assert!((4..40).contains(&meanwhile), "{meanwhile} fetches");
+    log.borrow_mut().epochs = vec![0; 5];
+    assert!(
+        node.world.run_until(Duration::from_secs(30), || log.borrow().requested.contains(&(5, 0)))
+    );
+    assert_eq!(lines.take().len(), 1);
+}
+
+#[test]
 fn a_follower_reports_committed_records_that_its_leader_has_lost() {
     let errors = Lines::of_errors();
     tracing::subscriber::with_default(errors.clone(), || {

@@ -26,15 +26,16 @@ use wire::primitives::{Records, Uuid};
 use super::join::Join;
 use super::logs::Log;
 use super::recopy::{Checked, Follower, note_append};
+use super::truncation::truncate;
 use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 
 /// The outcome for one partition, or why it has failed.
-type Applied = Result<FetchOutcome, Failed>;
+pub(super) type Applied = Result<FetchOutcome, Failed>;
 
 /// Why a partition was not replicated.
 #[derive(Debug, thiserror::Error)]
-enum Failed {
+pub(super) enum Failed {
     #[error("the leader responded with {}", .0.name())]
     Rejected(ErrorCode),
     #[error("{0}")]
@@ -338,6 +339,10 @@ async fn apply_partition(
     reported: Reported,
     records: ReceivedRecords,
 ) -> Applied {
+    if let Some(outcome) = follower.core.followed.slow_truncations.outcome(follower.key, sent.epoch)
+    {
+        return outcome;
+    }
     if partition.doubts_last_batch()
         && reported.diverging.is_none()
         && let Some(outcome) = compare_doubted(&partition, &sent, &reported, records.bytes()).await
@@ -360,7 +365,7 @@ async fn apply_partition(
             let emptied = follower.copy_again(&partition, leader, compacted, MISSED_REMOVALS).await;
             return emptied.map_or_else(|error| failed(&error), |()| Ok(FetchOutcome::Ignored));
         }
-        return truncate(&partition, sent.epoch, truncations, end).await;
+        return truncate(follower, &partition, sent.epoch, truncations, end).await;
     }
     let may_have_gaps = reported.may_have_gaps(&partition, sent.from);
     let is_checked = may_have_gaps && partition.offsets().log_end == sent.from;
@@ -388,7 +393,7 @@ async fn apply_partition(
             // epoch is damaged, which no checksum shows and the leader cannot see.
             let end = EpochEnd { epoch: found, end: partition.offsets().log_end };
             match partition.common_end(end) < end.end {
-                true => truncate(&partition, sent.epoch, truncations, end).await,
+                true => truncate(follower, &partition, sent.epoch, truncations, end).await,
                 false => failed(&error),
             }
         }
@@ -445,31 +450,7 @@ async fn check_doubted(
     compared.map_or_else(|error| failed(&error), |_| Ok(FetchOutcome::Ignored))
 }
 
-/// Truncates the log where it diverges from that of the leader of `epoch`.
-async fn truncate(
-    partition: &Rc<Partition>,
-    epoch: LeaderEpoch,
-    truncations: Truncations,
-    end: EpochEnd,
-) -> Applied {
-    let from = partition.offsets().log_end;
-    truncations
-        .check(partition.common_end(end))
-        .map_err(|reason| Failed::Other(reason.to_string()))?;
-    match partition.truncate_by_epoch(epoch, end).await {
-        Ok(to) => {
-            let partition = &*partition.name();
-            logging::info!(
-                partition,
-                "truncated from {from} to {to}, where the log diverges from the leader's"
-            );
-            Ok(FetchOutcome::Truncated(to))
-        }
-        Err(error) => failed(&error),
-    }
-}
-
-fn failed(error: &FollowError) -> Applied {
+pub(super) fn failed(error: &FollowError) -> Applied {
     match error {
         // The partition has a new leader epoch, perhaps under the same leader.
         FollowError::OtherRole { .. } => Ok(FetchOutcome::Ignored),
