@@ -18,6 +18,8 @@ use crate::cores::PartitionKey;
 pub trait Logs<L> {
     /// Whether the log cannot be written any more.
     fn has_failed(&self, log: &L) -> bool;
+    /// Whether a truncation of the partition's log has begun, and has not ended.
+    fn is_truncating(&self, key: PartitionKey) -> bool;
     /// How long the follower throttle holds this replica back while it is outside the ISR.
     fn throttled_for(&self, key: PartitionKey, log: &L) -> Duration;
     /// How long the follower throttle's rate needs for so many bytes; zero if this replica is not throttled.
@@ -196,6 +198,12 @@ impl<V, F> Round<'_, V, F> {
         if followed.resume_at > now || logs.has_failed(&followed.log) {
             return Visit::LeftOut;
         }
+        // A mirror's leader can grow past the old log end in the same epoch. It would then count this replica for
+        // records that are about to be removed.
+        if logs.is_truncating(key) {
+            resume_by(self.resumes_at, now + TRUNCATION_CHECK_INTERVAL);
+            return Visit::LeftOut;
+        }
         let throttled_for = match settings.is_in_sync {
             true => Duration::ZERO,
             false => logs.throttled_for(key, &followed.log),
@@ -247,3 +255,6 @@ impl<V, F> Round<'_, V, F> {
         }
     }
 }
+
+/// How often the fetcher checks whether a truncation has ended.
+const TRUNCATION_CHECK_INTERVAL: Duration = Duration::from_millis(20);

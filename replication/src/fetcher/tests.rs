@@ -26,6 +26,10 @@ impl Logs<u8> for View {
         false
     }
 
+    fn is_truncating(&self, _: PartitionKey) -> bool {
+        false
+    }
+
     fn throttled_for(&self, _: PartitionKey, _: &u8) -> Duration {
         self.throttled_for
     }

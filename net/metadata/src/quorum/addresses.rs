@@ -8,8 +8,8 @@
 //! Without a leader no stored address can change. So if another node or none responds at a voter's address, a
 //! candidate searches for that voter at the other known addresses.
 //!
-//! A voter that has moved registers at once, but updates the voter set only later. If it stops in between, its
-//! registration has the newer address.
+//! A voter that has moved updates its registration and the voter set in two steps. If it stops in between, either
+//! may have the newer address.
 
 use engine::ids::BrokerId;
 use lean::{SortedMap, SortedSet};

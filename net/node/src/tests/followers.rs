@@ -39,6 +39,8 @@ struct Log {
     epochs: Vec<i32>,
     /// The fetch offset and log start offset of each request from the follower.
     requested: Vec<(i64, i64)>,
+    /// How many topics the last request had. Only the first gets a response.
+    topics: usize,
     /// The last batch is sent with a flipped bit.
     is_damaged: bool,
     /// The offset of a record that compaction has removed.
@@ -93,6 +95,7 @@ impl Log {
         let requested = request.topics.first()?.partitions.first()?;
         let (from, last_epoch) = (requested.fetch_offset, requested.last_fetched_epoch);
         self.requested.push((from, requested.log_start_offset));
+        self.topics = request.topics.len();
         let none = (-1, -1);
         if std::mem::take(&mut self.demands_copy) {
             return Some((ErrorCode::NONE, (0, 0), Vec::new()));
@@ -214,7 +217,10 @@ async fn fill(stream: &Stream, bytes: &mut [u8]) -> bool {
 /// Starts a node that follows `t-0` from a fake leader with three records. Also returns that
 /// leader's log and simulated machine.
 fn following() -> (Whole, Rc<RefCell<Log>>, NodeId) {
-    let mut node = Whole::new(1, 2, &[]);
+    following_on(Whole::new(1, 2, &[]))
+}
+
+fn following_on(mut node: Whole) -> (Whole, Rc<RefCell<Log>>, NodeId) {
     let (log, leader, addr) = fake_leader(&node);
     let joined = node.probe(move |core| join_other(core, addr));
     node.boot();
@@ -340,26 +346,29 @@ fn a_reassigned_replica_does_not_fetch_while_another_core_opens_logs() {
 }
 
 #[test]
-fn a_fetcher_goes_on_during_a_slow_truncation() {
+fn a_fetcher_goes_on_without_a_log_that_is_slow_to_truncate() {
     let lines = Lines::of("where the log diverges");
     let _logging = tracing::subscriber::set_default(lines.clone());
-    let (node, log, _) = following();
-    reaches(&node, &log, (3, 0));
+    // With one core, both topics have the same fetcher.
+    let (node, log, _) = following_on(Whole::new(1, 1, &[]));
+    node.run(|rt, addr| async move {
+        create_named(&mut Client::connect(&rt, addr).await, "u", &[2, 1], &[]).await;
+    });
+    let until = |holds: &dyn Fn(&Log) -> bool| {
+        assert!(node.world.run_until(Duration::from_secs(30), || holds(&log.borrow())));
+    };
+    until(&|log| log.topics == 2 && log.requested.last() == Some(&(3, 0)));
     let latency = Duration::from_millis(200);
     node.world.set_disk(node.node, Path::new("/"), |disk| {
         (disk.latency_min, disk.latency_max) = (latency, latency);
     });
     *log.borrow_mut() = Log { epochs: vec![0], ..Log::default() };
-    assert!(
-        node.world.run_until(Duration::from_secs(30), || log.borrow().requested.contains(&(1, 0)))
-    );
-    let meanwhile = log.borrow().requested.iter().filter(|it| **it == (3, 0)).count();
-    assert!((4..40).contains(&meanwhile), "{meanwhile} fetches");
+    until(&|log| log.topics == 1);
+    assert_eq!(lines.take(), [""; 0], "the truncation still runs");
+    until(&|log| log.topics == 2);
+    assert_eq!(log.borrow().requested.last(), Some(&(1, 0)), "the old end is not sent again");
     log.borrow_mut().epochs = vec![0; 5];
-    assert!(
-        node.world.run_until(Duration::from_secs(30), || log.borrow().requested.contains(&(5, 0)))
-    );
-    assert_eq!(lines.take().len(), 1);
+    until(&|log| log.topics == 2 && log.requested.last() == Some(&(5, 0)));
 }
 
 #[test]

@@ -339,8 +339,7 @@ async fn apply_partition(
     reported: Reported,
     records: ReceivedRecords,
 ) -> Applied {
-    if let Some(outcome) = follower.core.followed.slow_truncations.outcome(follower.key, sent.epoch)
-    {
+    if let Some(outcome) = follower.core.followed.truncations.outcome(follower.key, sent.epoch) {
         return outcome;
     }
     if partition.doubts_last_batch()

@@ -8,12 +8,13 @@ use engine::ids::Offset;
 use engine::log::Drive;
 use engine::partition::Partition;
 use engine::rt::Instant;
-use net_core::core::Core;
 use net_core::core::replica_throttle::{ReplicaThrottle, Side};
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::fetcher::{LogState, Logs, SyncId, SyncWait};
 use wire::plant::PlantedBug;
+
+use crate::broker::BrokerCore;
 
 /// An open log, compared by identity: a reopened partition counts as a different log.
 #[derive(Clone)]
@@ -27,13 +28,13 @@ impl PartialEq for Log {
 
 /// The logs and the follower throttle at one moment.
 pub(super) struct LogView<'a> {
-    core: &'a Core,
+    core: &'a BrokerCore,
     /// The follower throttle and how long it requires waiting; `None` unless its rate is exceeded.
     throttle: Option<(ReplicaThrottle, Duration)>,
 }
 
 impl<'a> LogView<'a> {
-    pub(super) fn new(core: &'a Core, now: Instant) -> Self {
+    pub(super) fn new(core: &'a BrokerCore, now: Instant) -> Self {
         let throttle = core.replica_throttle(Side::Follower).and_then(|throttle| {
             // Check again soon, in case the throttle is raised or removed.
             let wait = throttle.wait(now).min(Duration::from_secs(1));
@@ -46,6 +47,10 @@ impl<'a> LogView<'a> {
 impl Logs<Log> for LogView<'_> {
     fn has_failed(&self, Log(partition): &Log) -> bool {
         partition.failure().is_some()
+    }
+
+    fn is_truncating(&self, key: PartitionKey) -> bool {
+        self.core.followed.truncations.is_running(key)
     }
 
     fn throttled_for(&self, key: PartitionKey, Log(partition): &Log) -> Duration {

@@ -49,7 +49,7 @@ use wire::plant::PlantedBug;
 use self::compare::{Comparisons, Waiting};
 use self::join::{Join, Joins};
 use self::logs::Log;
-use self::truncation::SlowTruncations;
+use self::truncation::PendingTruncations;
 use crate::broker::BrokerCore;
 
 /// Why fetching from a leader failed.
@@ -72,7 +72,7 @@ pub(crate) struct Followed {
     fetchers: RefCell<SortedMap<(BrokerId, bool), Rc<FetcherTask>>>,
     joins: Joins,
     comparisons: Comparisons,
-    slow_truncations: SlowTruncations,
+    truncations: PendingTruncations,
     /// The partitions that have this broker in their ELR.
     eligible: RefCell<SortedSet<PartitionKey>>,
     /// The buffers for the responses of all these fetchers.
@@ -93,8 +93,8 @@ impl Followed {
     pub(crate) fn new(core: &Core) -> Self {
         let kept = core.node.config.core_memory(core.cores()).replica_frames_kept;
         let frames = FramePool::new(net_core::core::size(kept));
-        let (fetchers, joins, comparisons, slow_truncations, eligible) = Default::default();
-        Self { fetchers, joins, comparisons, slow_truncations, eligible, frames }
+        let (fetchers, joins, comparisons, truncations, eligible) = Default::default();
+        Self { fetchers, joins, comparisons, truncations, eligible, frames }
     }
 
     /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
@@ -149,7 +149,7 @@ impl Followed {
     /// Stops fetching a partition.
     pub(crate) fn forget(&self, core: &Core, key: PartitionKey) {
         self.comparisons.forget(key);
-        self.slow_truncations.forget(key);
+        self.truncations.forget(key);
         self.eligible.borrow_mut().remove(&key);
         for fetcher in self.fetchers.borrow().values() {
             fetcher.handle(core.rt.now(), Event::Unfollow(key));

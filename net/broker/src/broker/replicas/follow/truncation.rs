@@ -1,7 +1,8 @@
 //! Truncates a follower's log where it diverges from the leader's.
 //!
 //! A truncation takes tens of disk operations, and `acks=all` producers of the fetcher's other partitions would wait
-//! for all of them. So a slow one continues in the background, and a later response collects its outcome.
+//! for all of them. So a slow one continues in the background, and a later response collects its outcome. No request
+//! has the partition meanwhile.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -10,9 +11,7 @@ use std::time::Duration;
 
 use engine::ids::LeaderEpoch;
 use engine::partition::{EpochEnd, Partition};
-use engine::rt::{JoinHandle, TaskPanicked};
-use futures_util::FutureExt;
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use lean::SortedMap;
 use replication::cores::PartitionKey;
 use replication::fetcher::{FetchOutcome, Truncations};
@@ -20,26 +19,42 @@ use replication::fetcher::{FetchOutcome, Truncations};
 use super::apply::{Applied, Failed, failed};
 use super::recopy::Follower;
 
-/// The truncations that no fetcher waits for any more, at most one for each followed partition.
+/// The truncations whose outcome no fetcher has yet, at most one for each partition.
 #[derive(Default)]
-pub(super) struct SlowTruncations(
-    RefCell<SortedMap<PartitionKey, (LeaderEpoch, JoinHandle<Applied>)>>,
-);
+pub(super) struct PendingTruncations(Rc<RefCell<SortedMap<PartitionKey, Pending>>>);
 
-impl SlowTruncations {
+enum Pending {
+    /// `is_followed` says whether anybody will collect the outcome.
+    Running {
+        is_followed: bool,
+    },
+    Ended(LeaderEpoch, Applied),
+}
+
+impl PendingTruncations {
+    #[inline]
+    pub(super) fn is_running(&self, key: PartitionKey) -> bool {
+        matches!(self.0.borrow().get(&key), Some(Pending::Running { .. }))
+    }
+
     /// The outcome that takes the place of a response in `epoch`, if the partition has such a truncation.
     #[inline]
     pub(super) fn outcome(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<Applied> {
-        let mut running = self.0.borrow_mut();
-        let (began_in, task) = running.get_mut(&key)?;
-        let Some(joined) = task.now_or_never() else { return Some(unfinished()) };
-        let is_current = *began_in == epoch;
-        running.remove(&key);
-        is_current.then(|| outcome_of(joined))
+        let mut all = self.0.borrow_mut();
+        if let Pending::Running { .. } = all.get(&key)? {
+            return Some(Ok(FetchOutcome::Ignored));
+        }
+        match all.remove(&key) {
+            Some(Pending::Ended(began_in, outcome)) if began_in == epoch => Some(outcome),
+            _ => None,
+        }
     }
 
     pub(super) fn forget(&self, key: PartitionKey) {
-        self.0.borrow_mut().remove(&key);
+        let mut all = self.0.borrow_mut();
+        if let Some(Pending::Running { .. }) = all.remove(&key) {
+            all.insert(key, Pending::Running { is_followed: false });
+        }
     }
 }
 
@@ -51,38 +66,39 @@ pub(super) async fn truncate(
     truncations: Truncations,
     end: EpochEnd,
 ) -> Applied {
+    let pending = &core.followed.truncations;
+    // This leader's other fetcher may have begun one while this response was appended.
+    if let Some(outcome) = pending.outcome(key, epoch) {
+        return outcome;
+    }
     truncations
         .check(partition.common_end(end))
         .map_err(|reason| Failed::Other(reason.to_string()))?;
-    let (from, partition) = (partition.offsets().log_end, Rc::clone(partition));
+    let (all, partition) = (Rc::clone(&pending.0), Rc::clone(partition));
+    all.borrow_mut().insert(key, Pending::Running { is_followed: true });
     let task = core.rt.spawn("truncate a follower", async move {
-        let to = match partition.truncate_by_epoch(epoch, end).await {
-            Ok(to) => to,
-            Err(error) => return failed(&error),
-        };
-        let partition = &*partition.name();
-        logging::info!(
-            partition,
-            "truncated from {from} to {to}, where the log diverges from the leader's"
-        );
-        Ok(FetchOutcome::Truncated(to))
-    });
-    match select(task, pin!(core.rt.sleep(WAIT_MAX))).await {
-        Either::Left((joined, _)) => outcome_of(joined),
-        Either::Right(((), task)) => {
-            core.followed.slow_truncations.0.borrow_mut().insert(key, (epoch, task));
-            unfinished()
+        let outcome = run(&partition, epoch, end).await;
+        let mut all = all.borrow_mut();
+        if let Some(Pending::Running { is_followed: true }) = all.remove(&key) {
+            all.insert(key, Pending::Ended(epoch, outcome));
         }
-    }
+    });
+    select(task, pin!(core.rt.sleep(WAIT_MAX))).await;
+    pending.outcome(key, epoch).unwrap_or(Ok(FetchOutcome::Ignored))
 }
 
-fn outcome_of(joined: Result<Applied, TaskPanicked>) -> Applied {
-    joined.map_err(|error| Failed::Other(error.to_string()))?
-}
-
-/// As a failure, this makes the fetcher back off, and ask the leader again even if the partition is idle.
-fn unfinished() -> Applied {
-    Err(Failed::Other("its truncation has not finished; check this broker's disk".to_owned()))
+async fn run(partition: &Rc<Partition>, epoch: LeaderEpoch, end: EpochEnd) -> Applied {
+    let from = partition.offsets().log_end;
+    let to = match partition.truncate_by_epoch(epoch, end).await {
+        Ok(to) => to,
+        Err(error) => return failed(&error),
+    };
+    let partition = &*partition.name();
+    logging::info!(
+        partition,
+        "truncated from {from} to {to}, where the log diverges from the leader's"
+    );
+    Ok(FetchOutcome::Truncated(to))
 }
 
 /// How long a fetcher waits for a truncation.
