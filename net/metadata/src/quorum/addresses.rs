@@ -8,15 +8,15 @@
 //! Without a leader no stored address can change. So if another node or none responds at a voter's address, a
 //! candidate searches for that voter at the other known addresses.
 //!
-//! A voter that has moved updates its registration and the voter set in two steps. If it stops in between, either
-//! may have the newer address.
+//! A voter that has moved updates the voter set, its controller's registration and its broker's in separate steps. If
+//! it stops in between, any of them may have the newest address.
 
 use engine::ids::BrokerId;
 use lean::{SortedMap, SortedSet};
 use net_core::core::Core;
 use net_core::peer::{Endpoint, Peer};
 use replication::controller::notes::Note;
-use replication::image::Image;
+use replication::image::{self, Image};
 use replication::quorum::{LeaderAndEpoch, VoterEndpoint};
 use wire::plant::PlantedBug;
 
@@ -89,12 +89,13 @@ impl MetadataReplica {
             let others: Vec<_> = registered.filter(is_other).collect();
             ids.extend(others);
         });
-        let address = |id| Some((id, self.address_of(id).or_else(|| self.registered_address(id))?));
+        let registered = |id| self.registered_addresses(id).into_iter().next();
+        let address = |id| Some((id, self.address_of(id).or_else(|| registered(id))?));
         ids.into_iter().filter_map(address).take(ADDRESSES_MAX).collect()
     }
 
-    /// The address in a controller's registration.
-    pub(super) fn registered_address(&self, controller: BrokerId) -> Option<Endpoint> {
+    /// A controller's addresses, as [`registered_in`] the committed metadata.
+    pub(super) fn registered_addresses(&self, controller: BrokerId) -> Vec<Endpoint> {
         self.committed(|loader| registered_in(loader.image(), &self.core, controller))
     }
 
@@ -133,11 +134,14 @@ impl MetadataReplica {
     pub(super) fn possible_addresses(&self) -> SortedSet<Endpoint> {
         let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
         // After a restart, nothing that follows the last snapshot counts as committed until there is a leader.
-        let replayed = |id| self.follower_state.replayed_addresses.get(&id).cloned();
-        let known = voters
-            .into_iter()
-            .flat_map(|id| [self.stored_address(id), self.registered_address(id), replayed(id)]);
-        known.flatten().chain(self.join_controllers()).collect()
+        let replayed = &self.follower_state.replayed_addresses;
+        let mut known: SortedSet<_> = self.join_controllers().collect();
+        for id in voters {
+            known.extend(self.stored_address(id));
+            known.extend(self.registered_addresses(id));
+            known.extend(replayed.get(&id).cloned().unwrap_or_default());
+        }
+        known
     }
 
     /// The addresses at which a follower asks for the leader. The join addresses are among them only once it has
@@ -197,10 +201,20 @@ impl MetadataReplica {
     }
 }
 
-/// The address at which the node of `core` connects to a controller, by its registration in `image`.
-pub(super) fn registered_in(image: &Image, core: &Core, controller: BrokerId) -> Option<Endpoint> {
-    let name = core.node.config.controller_listener_name();
-    let all = &image.controllers().get(controller)?.endpoints;
-    let named = all.iter().find(|it| it.name.eq_ignore_ascii_case(name)).or(all.first())?;
-    Some(Endpoint { host: named.host.to_string(), port: named.port })
+/// The addresses at which the node of `core` may reach a controller, by the registrations in `image`. The
+/// controller's own comes first. If the node's broker has registered from another host, the same port there follows.
+pub(super) fn registered_in(image: &Image, core: &Core, id: BrokerId) -> Vec<Endpoint> {
+    let config = &core.node.config;
+    let Some(controller) = image.controllers().get(id) else { return Vec::new() };
+    let Some(own) = named(&controller.endpoints, config.controller_listener_name()) else {
+        return Vec::new();
+    };
+    let broker = image.brokers().get(id);
+    let moved = broker.and_then(|it| named(&it.endpoints, config.inter_broker_listener()));
+    let hosts = std::iter::once(own).chain(moved.filter(|it| it.host != own.host));
+    hosts.map(|it| Endpoint { host: it.host.to_string(), port: own.port }).collect()
+}
+
+fn named<'a>(all: &'a [image::Endpoint], listener: &str) -> Option<&'a image::Endpoint> {
+    all.iter().find(|it| it.name.eq_ignore_ascii_case(listener)).or(all.first())
 }

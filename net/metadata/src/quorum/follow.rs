@@ -76,7 +76,7 @@ pub(super) struct FollowerState {
     /// This broker's last incarnation id in the log at the start, which the image may not have reached yet.
     pub(super) replayed_incarnation: Option<Uuid>,
     /// The controllers' registered addresses in the log at the start.
-    pub(super) replayed_addresses: SortedMap<BrokerId, Endpoint>,
+    pub(super) replayed_addresses: SortedMap<BrokerId, Vec<Endpoint>>,
     pub(super) proof: Proof,
     pub(super) conflicts: Conflicts,
     pub(super) leader_check: LeaderCheck,
@@ -94,8 +94,7 @@ impl FollowerState {
         let image = replayed.loader.image();
         let replayed_incarnation = incarnation(image, core.node.id);
         let ids = image.controllers().iter().map(|it| it.id);
-        let replayed_addresses =
-            ids.filter_map(|id| Some((id, registered_in(image, core, id)?))).collect();
+        let replayed_addresses = ids.map(|id| (id, registered_in(image, core, id))).collect();
         Ok(Self { replayed_incarnation, replayed_addresses, proof, ..Self::default() })
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, LeaderEpoch};
 use lean::join_all;
 use net_core::core::node::Node;
-use net_core::peer::{Peer, PeerError, Peers};
+use net_core::peer::{Endpoint, Peer, PeerError, Peers};
 use replication::fact::Fact;
 use replication::quorum::{Event, Fault, LeaderAndEpoch, ReplicaKey, Request, Response, Vote};
 use wire::error_code::ErrorCode;
@@ -91,12 +91,14 @@ impl MetadataReplica {
         join_all(probes).await;
     }
 
-    /// Announces this leader to a controller at its registered address. If it has lost its disk, it learns
+    /// Announces this leader to a controller at its registered addresses. If it has lost its disk, it learns
     /// of its cluster in this way. The response does not matter.
     pub(crate) fn invite(self: &Rc<Self>, id: BrokerId) {
-        let Some((endpoint, epoch)) = self.registered_address(id).zip(self.leader_epoch()) else {
-            return;
-        };
+        self.registered_addresses(id).into_iter().for_each(|endpoint| self.invite_at(id, endpoint));
+    }
+
+    fn invite_at(self: &Rc<Self>, id: BrokerId, endpoint: Endpoint) {
+        let Some(epoch) = self.leader_epoch() else { return };
         // The quorum calls a silent voter anyway, but only at its address in the voter set.
         let directory = self.quorum.borrow().voters().voters.get(&id).map(|it| it.directory);
         let receiver = directory.map(|directory| ReplicaKey { id, directory });
