@@ -121,7 +121,9 @@ fn the_replicas_that_were_in_sync_must_agree_on_batches_of_earlier_epochs() {
     assert_eq!(repair(own, &[None, Some(diverged), None]), [(2, 4)]);
     assert_eq!(repair(own, &[None, Some(diverged), Some(&own[..4])]), [(2, 4)]);
     assert_eq!(repair(own, &[None, Some(&own[..4]), Some(&own[..3])]), []);
+    assert_eq!(repair(own, &[None, Some(own), Some(&own[..3])]), []);
     let own: &[i32] = &[0, 0, 2, 2, 2];
+    assert_eq!(repair(own, &[None, Some(diverged), Some(own)]), []);
     assert_eq!(repair(own, &[None, Some(diverged), Some(&own[..4])]), []);
 }
 
