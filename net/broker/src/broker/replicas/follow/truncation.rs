@@ -58,7 +58,8 @@ impl PendingTruncations {
     }
 }
 
-/// Truncates the log where it diverges from that of the leader of `epoch`.
+/// Truncates this follower's log at the diverging offset that the leader has reported in leader epoch `epoch`.
+/// Waits for at most [`WAIT_MAX`].
 pub(super) async fn truncate(
     Follower { core, key, .. }: Follower<'_>,
     partition: &Rc<Partition>,
