@@ -203,13 +203,17 @@ impl MetadataReplica {
 
 /// The addresses at which the node of `core` may reach a controller, by the registrations in `image`. The
 /// controller's own comes first. If the node's broker has registered from another host, the same port there follows.
+///
+/// That address is a guess, and this node logs in there. So it is used only for a node of `--cluster` or `--join`,
+/// and only if another process has registered the broker. One process may well advertise two hosts.
 pub(super) fn registered_in(image: &Image, core: &Core, id: BrokerId) -> Vec<Endpoint> {
     let config = &core.node.config;
     let Some(controller) = image.controllers().get(id) else { return Vec::new() };
     let Some(own) = named(&controller.endpoints, config.controller_listener_name()) else {
         return Vec::new();
     };
-    let broker = image.brokers().get(id);
+    let broker = image.brokers().get(id).filter(|it| it.incarnation != controller.incarnation);
+    let broker = broker.filter(|_| Note::Member(id).is_set(image));
     let moved = broker.and_then(|it| named(&it.endpoints, config.inter_broker_listener()));
     let hosts = std::iter::once(own).chain(moved.filter(|it| it.host != own.host));
     hosts.map(|it| Endpoint { host: it.host.to_string(), port: own.port }).collect()

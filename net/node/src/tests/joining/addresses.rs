@@ -194,3 +194,25 @@ fn a_cluster_begins_behind_a_proxy_that_accepts_first() {
     machines.boot(0, &[CLUSTER, &machines.join(3), &advertised]);
     machines.until("it begins a cluster", || id(0).is_some());
 }
+
+#[test]
+fn a_silent_voter_is_not_called_at_the_proxy_that_only_its_broker_advertises() {
+    let machines = Machines::cluster(1, 2);
+    let (own, proxy) = (machines.addr(2).ip(), machines.addr(4).ip());
+    let listeners = |broker| format!("listeners=PLAINTEXT://{broker}:9092,CONTROLLER://{own}:9093");
+    let advertised = format!("advertised.{}", listeners(proxy));
+    let names = "controller.listener.names=CONTROLLER";
+    machines.boot(2, &[&machines.join(0), &listeners(own), &advertised, names]);
+    machines.until_voters(&[1, 2, 3]);
+    let calls = Rc::new(std::cell::Cell::new(0));
+    let counted = Rc::clone(&calls);
+    machines.world.start_core(machines.nodes[4], CoreId(0), move |rt| async move {
+        let other = rt.listen(SocketAddr::new(proxy, 9093), 16).await.expect("the port is free");
+        while other.accept().await.is_ok() {
+            counted.update(|it| it + 1);
+        }
+    });
+    machines.kill(2);
+    machines.pass(Duration::from_secs(10));
+    assert_eq!(calls.get(), 0, "another listener would get the controller's password");
+}
