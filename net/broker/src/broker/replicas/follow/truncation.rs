@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use engine::ids::LeaderEpoch;
 use engine::partition::{EpochEnd, Partition};
-use futures_util::future::select;
+use engine::rt::Rt;
+use futures_util::future::{Either, select};
 use lean::SortedMap;
 use replication::cores::PartitionKey;
 use replication::fetcher::{FetchOutcome, Truncations};
@@ -77,8 +78,9 @@ pub(super) async fn truncate(
         .map_err(|reason| Failed::Other(reason.to_string()))?;
     let (all, partition) = (Rc::clone(&pending.0), Rc::clone(partition));
     all.borrow_mut().insert(key, Pending::Running { is_followed: true });
+    let rt = core.rt.clone();
     let task = core.rt.spawn("truncate a follower", async move {
-        let outcome = run(&partition, epoch, end).await;
+        let outcome = run(&rt, &partition, epoch, end).await;
         let mut all = all.borrow_mut();
         if let Some(Pending::Running { is_followed: true }) = all.remove(&key) {
             all.insert(key, Pending::Ended(epoch, outcome));
@@ -88,9 +90,22 @@ pub(super) async fn truncate(
     pending.outcome(key, epoch).unwrap_or(Ok(FetchOutcome::Ignored))
 }
 
-async fn run(partition: &Rc<Partition>, epoch: LeaderEpoch, end: EpochEnd) -> Applied {
+async fn run(rt: &Rt, partition: &Rc<Partition>, epoch: LeaderEpoch, end: EpochEnd) -> Applied {
     let from = partition.offsets().log_end;
-    let to = match partition.truncate_by_epoch(epoch, end).await {
+    let truncating = pin!(partition.truncate_by_epoch(epoch, end));
+    let truncated = match select(truncating, pin!(rt.sleep(WARN_AFTER))).await {
+        Either::Left((truncated, _)) => truncated,
+        Either::Right(((), truncating)) => {
+            logging::warn!(
+                partition = &*partition.name(),
+                "the truncation of this replica has taken {} s so far, and it fetches nothing until that ends; \
+                 check whether its disk is slow",
+                WARN_AFTER.as_secs()
+            );
+            truncating.await
+        }
+    };
+    let to = match truncated {
         Ok(to) => to,
         Err(error) => return failed(&error),
     };
@@ -104,3 +119,5 @@ async fn run(partition: &Rc<Partition>, epoch: LeaderEpoch, end: EpochEnd) -> Ap
 
 /// How long a fetcher waits for a truncation.
 const WAIT_MAX: Duration = Duration::from_millis(250);
+/// How long a truncation may take before the log says why the replica falls behind.
+const WARN_AFTER: Duration = Duration::from_secs(10);
