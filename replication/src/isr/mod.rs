@@ -26,6 +26,7 @@
 
 pub mod catch_up;
 mod check;
+mod divergences;
 mod follower;
 pub mod outbox;
 #[cfg(test)]
@@ -40,6 +41,7 @@ use wire::plant::PlantedBug;
 
 use self::catch_up::CatchUps;
 use self::check::Before;
+pub use self::divergences::Divergences;
 pub use self::follower::{Follower, FollowerFetch};
 use crate::controller::isr::AlterIsr;
 use crate::image::{LeaderRecovery, Partition};
@@ -152,6 +154,8 @@ pub struct Isr {
     acks: AckLimit,
     /// Empty unless the log is compacted.
     pub catch_ups: CatchUps,
+    /// Empty unless the partition is mirrored.
+    pub divergences: Divergences,
 }
 
 /// A proposal in flight.
@@ -184,6 +188,7 @@ impl Isr {
             doubtful: None,
             acks: AckLimit::ALONE,
             catch_ups: CatchUps::default(),
+            divergences: Divergences::default(),
         };
         isr.assign(now, &partition.replicas);
         isr.acks = first_acks(settings.me, partition, min_insync);
@@ -441,6 +446,7 @@ impl Isr {
         self.replicas = replicas.to_vec();
         self.followers.retain(|id, _| replicas.contains(id));
         self.catch_ups.retain(|id| replicas.contains(&id));
+        self.divergences.retain(|id| replicas.contains(&id));
         for id in replicas.iter().filter(|id| **id != self.settings.me) {
             let in_sync = self.isr.contains(id);
             self.followers.entry(*id).or_insert_with(|| Follower::unheard(now, in_sync));

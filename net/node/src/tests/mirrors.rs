@@ -15,6 +15,7 @@ use wire::msg::alter_mirror::{
     AlterMirrorRequest, AlterMirrorResponse, MirrorSetting, RequestedCut, action,
 };
 use wire::msg::describe_facts::{DescribeFactsRequest, section};
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 
 use super::core_moves::count_moves;
 use super::facts::facts;
@@ -217,6 +218,36 @@ fn a_copy_survives_moves_and_a_crash_of_its_source_and_stops_without_it() {
         sites.until_state(TopicState::Stopped);
         assert!(sites.write_to_copy().contains(&(ErrorCode::NONE, 22)));
     });
+}
+
+/// Fetches partition 0 as broker 2, and returns where it must truncate.
+async fn diverging_offset(mut client: Client, fetch_offset: i64) -> Option<i64> {
+    let part = FetchPartition { fetch_offset, last_fetched_epoch: 0, ..FetchPartition::default() };
+    let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..FetchTopic::default() };
+    let request = FetchRequest { replica_id: 2, topics: vec![topic].into(), ..Default::default() };
+    let end = client.call(ApiKey::Fetch, 12, &request, |cur| {
+        let response = FetchResponse::decode(cur, 12).expect("a response");
+        let topic = response.responses.first().expect("one topic");
+        let data = topic.partitions.first().expect("one partition");
+        assert_eq!(ErrorCode(data.error_code), ErrorCode::NONE);
+        data.diverging_epoch.end_offset
+    });
+    Some(end.await.expect("a response")).filter(|it| *it >= 0)
+}
+
+#[test]
+fn a_follower_that_was_told_to_truncate_does_not_count_when_the_copy_grows_past_its_end() {
+    let sites = Sites::start(1);
+    sites.write("first");
+    sites.create_mirror();
+    sites.assert_copied(0, 1);
+    sites.world.crash(COPIES[1], Crash::Kill);
+    sites.world.run_for(15 * SECOND);
+    let fetch = |from| sites.client(COPIES[0], async move |it| diverging_offset(it, from).await);
+    assert_eq!(fetch(2), Some(1));
+    sites.write("second");
+    sites.world.run_for(2 * SECOND);
+    assert_eq!([2, 2, 1, 2].map(fetch), [Some(1), Some(1), None, None]);
 }
 
 #[test]

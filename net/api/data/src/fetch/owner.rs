@@ -195,6 +195,12 @@ pub(super) fn locate_and_track_follower(
             None => partition.diverging_epoch(part.want.from, last_epoch),
         };
         found.diverging = diverging.map_err(|error| error.code())?;
+        if let Some(replica) = call.replica
+            && partition.mirror_role().is_some()
+        {
+            found.diverging =
+                core.broker.isr.diverging_in_mirror(part, replica.id, found.diverging);
+        }
         if found.diverging.is_some() {
             return Ok(());
         }

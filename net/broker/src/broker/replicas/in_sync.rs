@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::partition::{LeaderSpec, MirrorRole, Partition};
+use engine::partition::{EpochEnd, LeaderSpec, MirrorRole, Partition};
 use engine::rt::{Instant, Map, Rt};
 use engine::waiters::{Signal, Waiters};
 use net_core::calls::fetch::{FetchPart, FetchingReplica};
@@ -108,6 +108,18 @@ impl IsrTable {
         let follows = sets.get(&part.key).is_some_and(|isr| isr.has_follower(replica.id));
         let registered = image.brokers().get(replica.id).map(|broker| broker.epoch);
         follows && (replica.epoch < 0 || registered.is_none_or(|epoch| replica.epoch >= epoch))
+    }
+
+    /// Where a follower of a mirrored partition must truncate, as [`replication::isr::Divergences`] decides.
+    pub fn diverging_in_mirror(
+        &self,
+        part: &FetchPart,
+        follower: BrokerId,
+        found: Option<EpochEnd>,
+    ) -> Option<EpochEnd> {
+        let mut sets = self.by_partition.borrow_mut();
+        let Some(isr) = sets.get_mut(&part.key) else { return found };
+        isr.divergences.respond(follower, (part.want.from, part.want.last_epoch), found)
     }
 
     /// Whether a broker is in the ISR of a partition that this core leads.
