@@ -205,7 +205,7 @@ impl MetadataReplica {
 /// controller's own comes first. If the node's broker has registered from another host, the same port there follows.
 ///
 /// That address is a guess, and this node logs in there. So it is used only for a node of `--cluster` or `--join`,
-/// and only if another process has registered the broker. One process may well advertise two hosts.
+/// and not if both registrations have the same incarnation id. One process may well advertise two hosts.
 pub(super) fn registered_in(image: &Image, core: &Core, id: BrokerId) -> Vec<Endpoint> {
     let config = &core.node.config;
     let Some(controller) = image.controllers().get(id) else { return Vec::new() };
