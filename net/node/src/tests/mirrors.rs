@@ -220,23 +220,26 @@ fn a_copy_survives_moves_and_a_crash_of_its_source_and_stops_without_it() {
     });
 }
 
-/// Fetches partition 0 as broker 2, and returns where it must truncate.
-async fn diverging_offset(mut client: Client, fetch_offset: i64) -> Option<i64> {
-    let part = FetchPartition { fetch_offset, last_fetched_epoch: 0, ..FetchPartition::default() };
+/// Fetches partition 0 as broker 2, and returns the offset to which it must truncate.
+async fn diverging_offset(mut client: Client, from: (i64, i32)) -> Result<Option<i64>, ErrorCode> {
+    let (fetch_offset, last_fetched_epoch) = from;
+    let part = FetchPartition { fetch_offset, last_fetched_epoch, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..FetchTopic::default() };
     let request = FetchRequest { replica_id: 2, topics: vec![topic].into(), ..Default::default() };
     let end = client.call(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let data = topic.partitions.first().expect("one partition");
-        assert_eq!(ErrorCode(data.error_code), ErrorCode::NONE);
-        data.diverging_epoch.end_offset
+        match ErrorCode(data.error_code) {
+            ErrorCode::NONE => Ok(Some(data.diverging_epoch.end_offset).filter(|it| *it >= 0)),
+            code => Err(code),
+        }
     });
-    Some(end.await.expect("a response")).filter(|it| *it >= 0)
+    end.await.expect("a response")
 }
 
 #[test]
-fn a_follower_that_was_told_to_truncate_does_not_count_when_the_copy_grows_past_its_end() {
+fn a_follower_that_was_told_to_truncate_does_not_count_until_it_has_left_its_position() {
     let sites = Sites::start(1);
     sites.write("first");
     sites.create_mirror();
@@ -244,10 +247,15 @@ fn a_follower_that_was_told_to_truncate_does_not_count_when_the_copy_grows_past_
     sites.world.crash(COPIES[1], Crash::Kill);
     sites.world.run_for(15 * SECOND);
     let fetch = |from| sites.client(COPIES[0], async move |it| diverging_offset(it, from).await);
-    assert_eq!(fetch(2), Some(1));
-    sites.write("second");
-    sites.world.run_for(2 * SECOND);
-    assert_eq!([2, 2, 1, 2].map(fetch), [Some(1), Some(1), None, None]);
+    let out_of_range = Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    for (end, elsewhere, response) in [(1, (1, 0), Ok(None)), (2, (9, -1), out_of_range)] {
+        let ahead = (end + 1, 0);
+        assert_eq!(fetch(ahead), Ok(Some(end)));
+        sites.write("the copy grows to the follower's end");
+        sites.world.run_for(2 * SECOND);
+        let responses = [ahead, ahead, elsewhere, ahead].map(fetch);
+        assert_eq!(responses, [Ok(Some(end)), Ok(Some(end)), response, Ok(None)]);
+    }
 }
 
 #[test]

@@ -190,17 +190,11 @@ pub(super) fn locate_and_track_follower(
     found.offsets = Some(partition.offsets());
     let last_epoch = Some(part.want.last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
     if last_epoch.is_some() || replica.is_some() {
-        let diverging = match replica {
-            Some(_) => partition.diverging_epoch_of_follower(part.want.from, last_epoch),
+        let diverging = match call.replica {
+            Some(replica) => diverging_of_follower(core, part, replica, &partition, last_epoch),
             None => partition.diverging_epoch(part.want.from, last_epoch),
         };
         found.diverging = diverging.map_err(|error| error.code())?;
-        if let Some(replica) = call.replica
-            && partition.mirror_role().is_some()
-        {
-            found.diverging =
-                core.broker.isr.diverging_in_mirror(part, replica.id, found.diverging);
-        }
         if found.diverging.is_some() {
             return Ok(());
         }
@@ -240,6 +234,24 @@ pub(super) fn locate_and_track_follower(
         Err(error) => return Err(error.code()),
     }
     Ok(())
+}
+
+#[inline]
+fn diverging_of_follower(
+    core: &ApiCore,
+    part: &FetchPart,
+    replica: FetchingReplica,
+    partition: &Partition,
+    last_epoch: Option<LeaderEpoch>,
+) -> Result<Option<EpochEnd>, ReadError> {
+    let found = partition.diverging_epoch_of_follower(part.want.from, last_epoch);
+    if partition.mirror_role().is_none() {
+        return found;
+    }
+    // A fetch that fails may be the only sign that the follower has left its position.
+    let end = found.as_ref().ok().copied().flatten();
+    let end = core.broker.isr.diverging_in_mirror(part, replica.id, end);
+    found.map(|_| end)
 }
 
 #[inline]
