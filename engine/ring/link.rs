@@ -25,6 +25,7 @@ fn link_ring() {
         "__sys_io_uring_setup",
         "io_uring_submit",
         "io_uring_wait_cqes",
+        "realpath",
         "rust_io_uring_cqe_seen",
         "rust_io_uring_peek_cqe",
     ] {

@@ -19,6 +19,7 @@
 //! - **The tasks' timers.** See `alarm`.
 //! - **Barriers.** See `barrier`.
 //! - **Copies.** See `gather`.
+//! - **Block devices.** See `devices`.
 //!
 //! `filter` holds the decisions and the knowledge of glommio's behaviour. This file holds the
 //! wrapped calls.
@@ -32,6 +33,7 @@
 mod alarm;
 #[cfg(target_arch = "x86_64")]
 mod barrier;
+mod devices;
 mod filter;
 mod gather;
 mod layout;
@@ -88,6 +90,7 @@ pub fn has_alarm() -> bool {
 /// `params` points to the call's `io_uring_params`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut Params) -> c_int {
+    devices::hide_from_this_thread();
     // SAFETY: the caller guarantees the pointer, and only glommio's thread has it so far.
     let requested = unsafe { (*params).flags };
     let set_up = |flags: c_uint| {

@@ -14,6 +14,7 @@
 //! | a cancelled task leaks | tasks are always detached |
 //! | a dropped accept loses connections; `TcpListener` shares ports | `net::Accepting` |
 //! | polls the disk when the first file it sees is empty | `Core::disable_polling` |
+//! | panics if minor number 0 of a file's device is a partition | `engine/ring` hides the devices |
 //! | a dropped open loses its descriptor | `op` |
 //! | reads past the end, short writes, sizes by path | `file::OpenFile` |
 //! | writes whole buffers only | `dma`, `file::OpenFile::copy` |
