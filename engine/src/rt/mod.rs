@@ -522,7 +522,7 @@ impl Rt {
     }
 
     /// Makes all completed writes to `files` durable, with one sync of the file system that holds
-    /// `dir` (syncfs). This also flushes everything else on that file system, including
+    /// `dir` (syncfs) and one flush of its drive. This also syncs everything else on that file system, including
     /// other programs' data. A file on another one is synced by itself.
     ///
     /// # Errors
