@@ -72,9 +72,7 @@ pub(super) async fn connect(
         let first = rt.random_u64() % addresses.len() as u64;
         addresses.rotate_left(usize::try_from(first).expect("an index"));
     }
-    let stream = first_to_accept(rt, &addresses).await.map_err(|error| {
-        unreachable(endpoint, error.to_string(), error.kind() == io::ErrorKind::ConnectionRefused)
-    })?;
+    let stream = first_to_accept(rt, &addresses).await.map_err(|it| classify(endpoint, &it))?;
     let address = stream.peer_addr();
     let Some(config) = tls else { return Ok((Socket::Plain(stream), address)) };
     let secured = TlsSocket::connect(stream, config, &endpoint.host).await;
@@ -85,6 +83,17 @@ pub(super) async fn connect(
         in_handshake: true,
     })?;
     Ok((Socket::Tls(Rc::new(secured)), address))
+}
+
+fn classify(endpoint: &Endpoint, error: &io::Error) -> PeerError {
+    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, NotConnected};
+    match error.kind() {
+        // A dying process has accepted the connection, and reset it before or while it was set up.
+        ConnectionReset | ConnectionAborted | NotConnected => {
+            PeerError::Closed { endpoint: endpoint.clone(), reason: error.to_string() }
+        }
+        kind => unreachable(endpoint, error.to_string(), kind == ConnectionRefused),
+    }
 }
 
 fn unreachable(endpoint: &Endpoint, reason: String, refused: bool) -> PeerError {
@@ -148,3 +157,22 @@ const ADDRESS_TIME: Duration = Duration::from_millis(100);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of addresses, and so of sockets, that one call tries.
 const ADDRESSES_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::Attempt;
+
+    #[test]
+    fn a_connection_that_a_dying_process_resets_leads_to_another_attempt() {
+        let endpoint = Endpoint { host: "a".to_owned(), port: 9092 };
+        for (kind, expected) in [
+            (io::ErrorKind::NotConnected, Attempt::Unclear),
+            (io::ErrorKind::ConnectionReset, Attempt::Unclear),
+            (io::ErrorKind::ConnectionRefused, Attempt::Refused),
+            (io::ErrorKind::HostUnreachable, Attempt::Final),
+        ] {
+            assert_eq!(Attempt::from(&classify(&endpoint, &kind.into())), expected, "{kind}");
+        }
+    }
+}

@@ -12,6 +12,7 @@
 
 mod channel;
 mod connect;
+mod ended;
 pub mod facts;
 mod fetch_scan;
 mod identity;
@@ -39,6 +40,7 @@ use wire::schema::Message;
 
 pub use self::channel::{Channel, ChannelOptions, OpenStage, PeerError, PeerResponse};
 pub use self::connect::{has_only_other_addresses, reach};
+pub use self::ended::{Attempt, has_ended};
 pub use self::identity::{EMPTY, Misdirection, Peer, UnexpectedNode, greeting};
 pub use self::incoming::{RecordsMemory, SplitRecords};
 pub use self::state::PeerCore;

@@ -12,7 +12,7 @@ use engine::ids::BrokerId;
 use futures_util::future::{Either, select};
 use lean::{SortedSet, join_all};
 
-use super::{PeerCore, PeerError, greeting};
+use super::{Attempt, PeerCore, PeerError, greeting};
 use crate::core::probes::Step;
 
 impl PeerCore {
@@ -47,9 +47,7 @@ impl PeerCore {
         let alive = async {
             loop {
                 match self.send_probe(id).await {
-                    Err(
-                        PeerError::Closed { .. } | PeerError::Unreachable { refused: true, .. },
-                    ) => {
+                    Err(error) if Attempt::from(&error) != Attempt::Final => {
                         self.rt.sleep(RETRY_PAUSE).await;
                     }
                     outcome => return outcome,

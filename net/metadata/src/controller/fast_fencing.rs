@@ -23,7 +23,7 @@ use engine::rt::Rt;
 use futures_util::future::{Either, select};
 use lean::{SortedMap, SortedSet};
 use net_core::calls::connections::BrokerIdAndEpoch;
-use net_core::peer::{self, Endpoint, OpenStage, PeerError};
+use net_core::peer::{self, Attempt, Endpoint, OpenStage, PeerError};
 use replication::backoff::Backoff;
 use replication::image::Image;
 
@@ -123,13 +123,23 @@ fn unfenced(replica: &MetadataReplica) -> Vec<BrokerIdAndEpoch> {
 /// Probes a broker that disconnected, and fences it if its process has exited.
 async fn probe(active: Rc<ActiveController>, broker: BrokerIdAndEpoch, reached: Reached) {
     let Reached { address, unconfirmed } = reached;
-    let begins = || active.lost.note(monotonic(&active.core), broker);
+    let attempt = async || match connect(&active.core.rt, address).await {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            active.lost.note(monotonic(&active.core), broker);
+            Attempt::Refused
+        }
+        // A process that was just killed may hold its port for some milliseconds more.
+        outcome => {
+            logging::debug!(%address, ?outcome, "a broker's port does not refuse connections");
+            Attempt::Unclear
+        }
+    };
     // A new disconnect extends the probe: the broker may close one connection, and die later.
     let is_sought = || {
         let hung_up = active.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
         monotonic(&active.core) < hung_up + TIMEOUT
     };
-    let is_gone = refuses(&active.core.rt, address, is_sought, begins).await;
+    let is_gone = peer::has_ended(&active.core.rt, is_sought, attempt).await;
     active.lost.sought.borrow_mut().remove(&broker);
     if !is_gone {
         return;
@@ -157,37 +167,6 @@ async fn probe(active: Rc<ActiveController>, broker: BrokerIdAndEpoch, reached: 
     if fenced.await == Ok(true) {
         logging::warn!(broker = id.0, "broker fenced: its process has ended");
     }
-}
-
-/// Whether the port refuses connections, twice in a row; `begins` is called at the first. A process that was
-/// just killed may hold its port for some milliseconds more.
-async fn refuses(
-    rt: &Rt,
-    address: SocketAddr,
-    is_sought: impl Fn() -> bool,
-    begins: impl Fn(),
-) -> bool {
-    let mut refused = 0;
-    while is_sought() {
-        match connect(rt, address).await {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                refused += 1;
-                begins();
-            }
-            // The connection was accepted by a process that was exiting.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => refused = 0,
-            Err(error) => {
-                logging::debug!(%address, %error, "a broker is unreachable, but this may be a network failure, so it is not fenced yet");
-                return false;
-            }
-            Ok(()) => refused = 0,
-        }
-        if refused == 2 {
-            return true;
-        }
-        rt.sleep(BETWEEN).await;
-    }
-    false
 }
 
 async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
@@ -306,8 +285,6 @@ async fn first_to_accept(
 /// The initial delay between attempts to reach brokers that were not reached yet.
 const REACH_MIN: Duration = Duration::from_millis(25);
 const REACH_MAX: Duration = Duration::from_millis(500);
-/// Delay between two probes of a broker's port.
-const BETWEEN: Duration = Duration::from_millis(50);
 /// How long a broker is probed after it disconnects, and the timeout of one connection attempt.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Ports that begin to refuse connections within this time count as failing together.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch};
 use net_core::core::deadlines::millis;
-use net_core::peer::{Channel, Endpoint, Peer, PeerError, UnexpectedNode};
+use net_core::peer::{Attempt, Channel, Endpoint, Peer, PeerError, UnexpectedNode, has_ended};
 use replication::quorum::Event;
 
 use super::{FollowError, Follower, LOGGER};
@@ -34,14 +34,16 @@ impl Follower {
         if self.doubts || is_misdirected || *error.endpoint() != endpoint.endpoint {
             return;
         }
-        for wait in [Duration::ZERO, BETWEEN_REFUSALS] {
-            replica.core.rt.sleep(wait).await;
-            match replica.unless_moved(known, self.peers.open(&endpoint, TIMEOUT)).await {
-                Some(Err(PeerError::Unreachable { refused: true, .. })) => {}
-                _ => return,
-            }
+        let rt = &replica.core.rt;
+        let attempt =
+            async || match replica.unless_moved(known, self.peers.open(&endpoint, TIMEOUT)).await {
+                Some(Err(error)) => Attempt::from(&error),
+                _ => Attempt::Final,
+            };
+        let deadline = rt.now() + TIMEOUT;
+        if has_ended(rt, || rt.now() < deadline, attempt).await {
+            self.leader_gone(leader, known.epoch).await;
         }
-        self.leader_gone(leader, known.epoch).await;
     }
 
     /// Handles a controller that reports no leader in this epoch. If that controller was the leader, its
@@ -119,6 +121,5 @@ impl Follower {
     }
 }
 
-/// Delay between the two refused connections that show that a process has exited.
-const BETWEEN_REFUSALS: Duration = Duration::from_millis(50);
+/// How long the leader's port is probed, and the timeout of one attempt.
 const TIMEOUT: Duration = Duration::from_secs(1);
