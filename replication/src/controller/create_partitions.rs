@@ -9,6 +9,7 @@ use super::{
     Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, OperationContext, Rejection, place,
 };
 use crate::image::{Topic, partition_record};
+use crate::names;
 
 /// A CreatePartitions request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,7 +81,7 @@ impl Controller {
         };
         let present = topic.partition_count();
         let added = self.added(topic, request)?;
-        self.keep_remote_metadata(&topic.name, "get more partitions")?;
+        keep_partition_count(topic)?;
         self.keep_schemas(&topic.name, "one partition, or its schemas could not be loaded")?;
         if added + records.len() > NEW_PARTITIONS_MAX {
             return Err(Rejection::new(ErrorKind::PolicyViolation, TOO_MANY));
@@ -159,4 +160,18 @@ impl Controller {
             _ => Ok(added),
         }
     }
+}
+
+/// The brokers find their own state by the hash of a key and the number of partitions.
+fn keep_partition_count(topic: &Topic) -> Result<(), Rejection> {
+    if !names::is_of_brokers(&topic.name) {
+        return Ok(());
+    }
+    let why = format!(
+        "{} must keep its {} partition(s). It holds the brokers' own state, which they would no \
+         longer find. The number can be chosen only before the topic is created.",
+        topic.name,
+        topic.partition_count()
+    );
+    Err(Rejection::new(ErrorKind::PolicyViolation, why))
 }

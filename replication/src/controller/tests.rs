@@ -4,6 +4,7 @@ mod dead_letters;
 mod joining;
 mod leave;
 mod mirror;
+mod own_topics;
 mod reach;
 mod recovery;
 mod restore;
