@@ -6,6 +6,7 @@ mod service;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -339,4 +340,21 @@ fn more_partitions_than_open_files_are_served_and_stop_cleanly() {
     let status = process::wait(&mut child, Duration::from_secs(60)).expect("it stops");
     let log = fs::read_to_string(home.path().join("log")).unwrap_or_default();
     assert_eq!(status.code(), Some(0), "{log}");
+}
+
+#[test]
+fn other_users_can_read_neither_new_nor_existing_files() {
+    let open_files = |data: &Path| {
+        let found = Command::new("find").arg(data).args(["-perm", "/o=rwx"]).output().unwrap();
+        String::from_utf8(found.stdout).unwrap()
+    };
+    let home = used_home();
+    let data = data_of(&home);
+    assert_eq!(open_files(&data.join("kept-1")), "");
+    assert!(Command::new("chmod").args(["-R", "o+rX"]).arg(&data).status().unwrap().success());
+    assert!(open_files(&data).contains("00000000000000000000.log"));
+    let _broker = Broker::on(home, &[]);
+    eventually("all files are private", Duration::from_secs(20), || {
+        open_files(&data).is_empty().then_some(())
+    });
 }

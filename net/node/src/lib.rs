@@ -19,6 +19,7 @@ mod notify;
 mod placement;
 pub mod preflight;
 mod principals;
+mod private;
 mod report;
 pub mod serve;
 mod side;

@@ -17,7 +17,7 @@ use crate::audit_writer::AuditWriter;
 use crate::boot::{BootError, CoreStart, ExitCode, ReadyNode};
 use crate::notify::{self, Notifier, Stage};
 pub use crate::placement::PlacementError;
-use crate::{boot, limits, monitor, placement, report, side, volume};
+use crate::{boot, limits, monitor, placement, private, report, side, volume};
 
 /// Why a node did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +99,7 @@ pub fn serve(
     starting: impl FnOnce(NodeChannel, AuditLog),
     ready: impl FnOnce(ReadyNode) + Send + 'static,
 ) -> Result<(), ServeError> {
+    private::restrict_umask();
     volume::check(config)?;
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cpus = placement::cpus_of_cores(config, Path::new("/"))?;
@@ -118,7 +119,9 @@ pub fn serve(
     let small_pages = SmallPages::for_start();
     let (notifier, stages) = Notifier::new();
     let on_ready = notifier.clone();
+    let make_private = private::of_existing(config);
     let ready = move |node: ReadyNode| {
+        make_private();
         let registry = opener.zip(node.node.upgrade()).map(|(opener, node)| opener.open(node));
         ready(ReadyNode { admin: address, registry, ..node });
         drop(small_pages);
@@ -157,6 +160,7 @@ pub(super) fn core_count(config: &Config, cpus: &[usize], available: usize) -> u
 /// Starts a node to adopt partitions, and runs it until that is done.
 pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
     leave_reserved_cpus(config)?;
+    private::restrict_umask();
     volume::check(config)?;
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cores = config.core_count(available);
