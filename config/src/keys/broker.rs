@@ -282,7 +282,8 @@ keys! {
         "num.partitions" num_partitions: Count = 1, min(1), fixed,
             "Default number of partitions for a new topic.";
         "default.replication.factor" default_replication_factor: Count = 1, range(1, 32_767), fixed,
-            "Default replication factor for a new topic.";
+            "Default replication factor for a new topic. Unless this key is set, such a topic has \
+             three replicas and `min.insync.replicas=2` as soon as there are three brokers.";
         "auto.create.topics.enable" auto_create_topics_enable: Bool = true, fixed,
             "Whether a missing topic is created when a client requests its metadata. The \
              response already contains the new topic, whereas Kafka's first response reports it \

@@ -88,9 +88,6 @@ impl Controller {
             } else {
                 self.create_topic(turn, topic, None, &mut records)
             };
-            if result.is_ok() && !request.validate_only {
-                self.warn_of_few_replicas(topic);
-            }
             outcomes.push(TopicOutcome { name: topic.name.clone(), result });
         }
         if request.validate_only {
@@ -117,7 +114,7 @@ impl Controller {
         } else {
             self.assigned(topic)?
         };
-        self.add_default_min_isr(&mut configs, &partitions);
+        self.add_default_min_isr(topic, &mut configs, &partitions);
         let id = id.unwrap_or_else(|| turn.random.topic_id());
         records.push(TopicRecord { name: topic.name.clone(), topic_id: id.0 }.into());
         self.write_configs(&topic.name, &configs, records);
@@ -127,6 +124,7 @@ impl Controller {
             self.make_absent_replicas_eligible(partition, min_isr);
             records.push(partition_record(id, PartitionId(index), partition, version).into());
         }
+        records.extend(self.shortfall_of_new(topic, id, &partitions));
         let replicas = partitions.first().map_or(0, |partition| partition.replicas.len());
         Ok(CreatedTopic {
             id,

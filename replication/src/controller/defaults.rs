@@ -1,9 +1,10 @@
-//! The defaults for new topics in a cluster that was made by `--cluster` and `--join`.
+//! The replication factor and the minimum of topics for which nobody has chosen them.
 //!
 //! `min.insync.replicas=2` is set on each new topic, and not for the cluster. As the cluster's
 //! default it would stop the writes to a topic with two replicas when one fails, and to a topic
 //! with one replica while it gains more. Changing that default would also clear every ELR.
 
+use engine::ids::TopicId;
 use wire::record::metadata::MetadataRecord;
 
 use super::Controller;
@@ -11,52 +12,63 @@ use super::activate::MIN_ISR;
 use super::agreement::accepts_replicas;
 use super::create::NewTopic;
 use super::notes::{Note, SET};
+use super::shortfall::Shortfall;
 use crate::image::{ConfigMap, ConfigResource, Partition, ResourceKind};
 
 impl Controller {
     /// The replication factor of a topic that asks for none.
     pub(super) fn default_replication_factor(&self) -> i16 {
-        let factor =
-            self.automatic_factor().unwrap_or(self.config.default_replication_factor as usize);
+        let factor = match self.config.origin(FACTOR).is_none() && self.has_three_brokers() {
+            true => {
+                let brokers = self.image.brokers().iter();
+                brokers.filter(|it| accepts_replicas(&self.image, it.id)).count().clamp(1, REPLICAS)
+            }
+            false => self.config.default_replication_factor as usize,
+        };
         i16::try_from(factor).unwrap_or(i16::MAX)
     }
 
-    /// `None` if the cluster does not choose the factor itself.
-    fn automatic_factor(&self) -> Option<usize> {
-        let brokers = || self.image.brokers().iter();
-        let is_automatic = Note::Joinable.is_set(&self.image)
-            && self.config.origin("default.replication.factor").is_none()
-            && brokers().count() >= REPLICAS;
-        let usable = brokers().filter(|it| accepts_replicas(&self.image, it.id));
-        is_automatic.then(|| usable.count().clamp(1, REPLICAS))
+    pub(super) fn has_three_brokers(&self) -> bool {
+        self.image.brokers().iter().nth(REPLICAS - 1).is_some()
     }
 
-    /// Warns of a new topic that gets fewer replicas by default than it would at another time.
-    pub(super) fn warn_of_few_replicas(&self, new: &NewTopic) {
-        if new.replication_factor == -1
-            && new.assignments.is_empty()
-            && let Some(factor) = self.automatic_factor().filter(|it| *it < REPLICAS)
-        {
-            let topic = &new.name;
-            tracing::warn!(
-                "topic {topic} gets the replication factor {factor}, because the other brokers are \
-                 cordoned or barred; once they accept replicas, run `odradek topic alter {topic} \
-                 --replication-factor {REPLICAS} --config {MIN_ISR}=2`"
-            );
-        }
+    fn is_factor_chosen(&self, new: &NewTopic) -> bool {
+        new.replication_factor != -1
+            || !new.assignments.is_empty()
+            || self.config.origin(FACTOR).is_some()
     }
 
-    /// Gives a new topic with three replicas or more a minimum of two, unless an operator has
-    /// chosen one.
-    pub(super) fn add_default_min_isr(&self, configs: &mut ConfigMap, partitions: &[Partition]) {
+    /// Whether an operator has chosen the default of `min.insync.replicas`.
+    pub(super) fn is_min_isr_chosen(&self) -> bool {
         let of_cluster = self.image.configs().value(&ConfigResource::cluster_default(), MIN_ISR);
-        let is_chosen = self.config.origin(MIN_ISR).is_some()
+        self.config.origin(MIN_ISR).is_some()
             || of_cluster.is_some_and(|value| value != "1")
-            || Note::MinIsrChosen.is_set(&self.image);
-        let has_replicas = partitions.iter().all(|it| it.replicas.len() >= REPLICAS);
-        if Note::Joinable.is_set(&self.image) && has_replicas && !is_chosen {
-            configs.entry(MIN_ISR.to_owned()).or_insert_with(|| "2".to_owned());
+            || Note::MinIsrChosen.is_set(&self.image)
+    }
+
+    /// Gives a new topic with three replicas or more a minimum of two, unless an operator has chosen one. With
+    /// Kafka's settings for the quorum, a chosen factor gets Kafka's minimum.
+    pub(super) fn add_default_min_isr(
+        &self,
+        new: &NewTopic,
+        configs: &mut ConfigMap,
+        partitions: &[Partition],
+    ) {
+        let is_automatic = Note::Joinable.is_set(&self.image) || !self.is_factor_chosen(new);
+        if is_automatic && has_replicas(partitions) && !self.is_min_isr_chosen() {
+            configs.entry(MIN_ISR.to_owned()).or_insert_with(|| MINIMUM.to_string());
         }
+    }
+
+    /// The record by which a new topic gets the replicas later that it cannot have now.
+    pub(super) fn shortfall_of_new(
+        &self,
+        new: &NewTopic,
+        id: TopicId,
+        partitions: &[Partition],
+    ) -> Option<MetadataRecord> {
+        let is_short = !self.is_factor_chosen(new) && !has_replicas(partitions);
+        Shortfall::record(&self.image, id, is_short.then_some(Shortfall::Replicas))
     }
 
     /// The note to write beside these records, if they change the cluster's `min.insync.replicas`.
@@ -67,10 +79,16 @@ impl Controller {
             }
             _ => None,
         });
-        let value = value.filter(|_| Note::Joinable.is_set(&self.image))?;
-        Note::MinIsrChosen.record(&self.image, value.as_ref().map(|_| SET))
+        Note::MinIsrChosen.record(&self.image, value?.as_ref().map(|_| SET))
     }
 }
 
+fn has_replicas(partitions: &[Partition]) -> bool {
+    partitions.iter().all(|it| it.replicas.len() >= REPLICAS)
+}
+
+const FACTOR: &str = "default.replication.factor";
+/// The default of `min.insync.replicas` for a topic with [`REPLICAS`] or more.
+pub(super) const MINIMUM: u32 = 2;
 /// The fewest replicas with which one may fail while two still have every record.
-const REPLICAS: usize = 3;
+pub(super) const REPLICAS: usize = 3;

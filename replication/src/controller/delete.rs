@@ -4,6 +4,7 @@ use engine::ids::TopicId;
 use lean::{SortedMap, SortedSet};
 use wire::record::metadata::{MetadataRecord, RemoveTopicRecord};
 
+use super::shortfall::Shortfall;
 use super::{Controller, Decision, ErrorKind, Rejection};
 
 /// A topic in a DeleteTopics request. Exactly one of name and id must be set.
@@ -80,6 +81,8 @@ impl Controller {
         let starts = gone.iter().flat_map(|id| super::restore::removal_of_starts(&self.image, *id));
         let removals = gone.iter().copied().map(remove).map(MetadataRecord::from);
         let records = removals.chain(starts).chain(self.record_deletions(&gone, now_ms));
+        let records =
+            records.chain(gone.iter().filter_map(|id| Shortfall::record(&self.image, *id, None)));
         let records = records.chain(self.removal_of_mirrored(&gone)).collect();
         self.decide(records, outcomes)
     }

@@ -55,6 +55,7 @@ mod rejection;
 pub mod restore;
 mod schema_validation;
 mod sessions;
+mod shortfall;
 pub mod slow_disk;
 pub mod tier;
 pub mod tokens;

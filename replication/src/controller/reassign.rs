@@ -4,10 +4,11 @@
 //! removed, and the adding and removing replicas are listed separately. It completes by itself once
 //! the ISR holds all adding replicas.
 
-use engine::ids::{BrokerId, PartitionId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use lean::SortedSet;
 
 use super::change::Election;
+use super::shortfall::Resize;
 use super::{Controller, Decision, ErrorKind, Rejection};
 use crate::image::{Partition, Topic};
 use crate::record::MetadataRecord;
@@ -52,11 +53,22 @@ pub struct OngoingReassignment {
 }
 
 impl Controller {
-    /// Starts, changes or cancels reassignments.
+    /// Starts, changes or cancels reassignments for an operator, who thereby chooses the replication factors.
     pub fn alter_reassignments(
         &mut self,
         request: &AlterReassignments,
     ) -> Decision<Vec<ReassignOutcome>> {
+        let (mut records, outcomes) = self.reassign_all(request);
+        let accepted = request.partitions.iter().zip(&outcomes).filter(|it| it.1.result.is_ok());
+        let resized = accepted.filter_map(|(requested, _)| self.resize(requested)).collect();
+        records.extend(self.shortfalls_after(&resized));
+        self.decide(records, outcomes)
+    }
+
+    pub(super) fn reassign_all(
+        &self,
+        request: &AlterReassignments,
+    ) -> (Vec<MetadataRecord>, Vec<ReassignOutcome>) {
         let mut records = Vec::new();
         let mut outcomes = Vec::new();
         for requested in &request.partitions {
@@ -65,7 +77,14 @@ impl Controller {
             let (topic, partition) = (requested.topic.clone(), requested.partition);
             outcomes.push(ReassignOutcome { topic, partition, result });
         }
-        self.decide(records, outcomes)
+        (records, outcomes)
+    }
+
+    fn resize(&self, requested: &PartitionReassignment) -> Option<(TopicId, Resize)> {
+        let topic = self.image.topics().named(&requested.topic)?;
+        let from = original_replicas(topic.partition(requested.partition)?).len();
+        let to = requested.replicas.as_ref()?.len();
+        (from != to).then_some((topic.id, Resize { from, to }))
     }
 
     /// Lists the reassignments in progress, of the given partitions or of all.
@@ -192,7 +211,7 @@ impl Controller {
 }
 
 /// Replicas before the reassignment.
-fn original_replicas(partition: &Partition) -> Vec<BrokerId> {
+pub(super) fn original_replicas(partition: &Partition) -> Vec<BrokerId> {
     let replicas = partition.replicas.iter().copied();
     replicas.filter(|broker| !partition.adding.contains(broker)).collect()
 }

@@ -9,6 +9,7 @@ mod reach;
 mod recovery;
 mod restore;
 mod schema_validation;
+mod shortfalls;
 mod tier;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -92,9 +92,27 @@ impl ConfigResource {
     pub fn is_of_mirrors(&self) -> bool {
         self.kind == ResourceKind::Broker && &*self.name == MIRRORS
     }
+
+    /// One of the brokers whose configs say what topics lack of the safe defaults. They are several, because each
+    /// change copies one's configs.
+    pub(crate) fn of_shortfall(hash: u8) -> Self {
+        Self::broker(BrokerId(SHORTFALLS.start + i32::from(hash) % SHORTFALLS.len() as i32))
+    }
+
+    pub(crate) fn of_shortfalls() -> impl Iterator<Item = Self> {
+        SHORTFALLS.map(|id| Self::broker(BrokerId(id)))
+    }
+
+    /// Whether this is one of the brokers that record what topics lack.
+    #[must_use]
+    pub fn is_of_shortfalls(&self) -> bool {
+        self.kind == ResourceKind::Broker
+            && self.name.parse().is_ok_and(|id| SHORTFALLS.contains(&id))
+    }
 }
 
 const MIRRORS: &str = "-4";
+const SHORTFALLS: std::ops::Range<i32> = -164..-100;
 /// The beginning of the keys of mirrors and their topics.
 pub(crate) const MIRROR_PREFIX: &str = "odradek.mirror:";
 

@@ -179,8 +179,8 @@ fn configs(before: &Image, after: &Image, changes: &[ConfigChange], events: &mut
         match change.resource.kind {
             // The settings of a created or deleted topic belong to that event.
             ResourceKind::Topic => id(before) == id(after),
-            // The controller keeps its notes as the configs of brokers -1, -3 and -4.
-            ResourceKind::Broker => !matches!(name, "-1" | "-3" | "-4"),
+            // The controller keeps its notes as the configs of brokers with negative ids.
+            ResourceKind::Broker => !name.starts_with('-'),
             _ => true,
         }
     };

@@ -539,7 +539,9 @@ fn coordinators_follow(core: &Rc<BrokerCore>, partition: &Rc<Partition>) {
 async fn reconfigure(core: &Rc<BrokerCore>, delta: &Delta, has_new_defaults: bool) {
     let image = core.image();
     let of_broker = |resource: &ConfigResource| {
-        resource.kind == ResourceKind::Broker && !resource.is_of_mirrors()
+        resource.kind == ResourceKind::Broker
+            && !resource.is_of_mirrors()
+            && !resource.is_of_shortfalls()
     };
     let all =
         has_new_defaults || delta.configs_changed.iter().any(|change| of_broker(&change.resource));

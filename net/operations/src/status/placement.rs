@@ -18,7 +18,7 @@ pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
     differing.chain(crowded_rack(survey)).chain(two_replicas(survey)).collect()
 }
 
-/// Topics that lack the defaults of a cluster with three brokers, as those created during a drain. A topic
+/// Topics that lack the defaults of a cluster with three brokers, as those created with a factor of two. A topic
 /// with its own `min.insync.replicas` is as an operator wants it. A cluster that nodes join repairs its
 /// internal topics itself, and in any other only those get fewer replicas unasked.
 fn two_replicas(survey: &Survey) -> Option<Problem> {

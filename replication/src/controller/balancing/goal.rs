@@ -2,19 +2,21 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
 use config::Config;
 use config::tier::METADATA_TOPIC;
 use engine::ids::BrokerId;
-use lean::SortedMap;
+use lean::{SortedMap, SortedSet};
 
 use crate::balance::{self, Cluster, Move, Obstacle, Partition, Reason};
 use crate::controller::Controller;
 use crate::controller::agreement::accepts_replicas;
-use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
+use crate::controller::defaults::REPLICAS;
 use crate::controller::notes::Note;
-use crate::controller::{Decision, activate};
-use crate::image::{ConfigResource, Image};
+use crate::controller::reassign::original_replicas;
+use crate::controller::shortfall::Shortfall;
+use crate::image::Image;
 use crate::names::SCHEMAS;
 use crate::names::TRANSACTIONS;
 
@@ -23,6 +25,8 @@ use crate::names::TRANSACTIONS;
 pub enum Goal {
     /// In a cluster that grows by `--join`, the internal topics get these numbers of replicas.
     InternalTopics { offsets: usize, transactions: usize, share_state: usize, tier: usize },
+    /// These topics, whose replication factor nobody has chosen, get three replicas.
+    ThreeReplicas(SortedSet<Arc<str>>),
     /// These brokers have joined, and get their share.
     Share(Vec<BrokerId>),
     /// Continuous balancing is switched on.
@@ -74,6 +78,31 @@ impl Goal {
         .then_some(Self::InternalTopics { offsets, transactions, share_state, tier })
     }
 
+    /// The goal for the topics that had too few brokers at their creation, if there are enough now.
+    pub(super) fn three_replicas(controller: &Controller) -> Option<Self> {
+        let (image, config) = (controller.image(), controller.config());
+        image.brokers().iter().filter(|it| is_usable(image, it.id)).nth(REPLICAS - 1)?;
+        let lacking = Shortfall::all(image).filter(|(topic, shortfall)| {
+            let sizes = topic.partitions().filter(|(_, it)| it.leader.is_some());
+            let fewest = sizes.map(|(_, it)| original_replicas(it).len()).min().unwrap_or(REPLICAS);
+            // With fewer replicas than its minimum, a topic rejects writes during a copy. `status` reports
+            // such a topic, and the operator chooses the moment.
+            *shortfall == Shortfall::Replicas
+                && fewest < REPLICAS
+                && image.configs().of_topic(config, &topic.name).min_insync_replicas as usize
+                    <= fewest
+        });
+        let topics: SortedSet<_> = lacking.map(|(topic, _)| Arc::clone(&topic.name)).collect();
+        (!topics.is_empty()).then_some(Self::ThreeReplicas(topics))
+    }
+
+    /// Whether the plan for `planned` still serves this goal. The topics that have their replicas leave the goal
+    /// one by one, and so does one whose factor is chosen, which changes its partitions and thus ends their moves.
+    pub(super) fn continues(&self, planned: &Self) -> bool {
+        self == planned
+            || matches!((self, planned), (Self::ThreeReplicas(_), Self::ThreeReplicas(_)))
+    }
+
     /// The goal for the brokers that await their share and can take it.
     pub(super) fn share(image: &Image) -> Option<Self> {
         let waiting = Note::all(image).filter_map(|(note, _)| match note {
@@ -87,8 +116,9 @@ impl Goal {
     pub(super) fn rank(&self) -> usize {
         match self {
             Self::InternalTopics { .. } => 0,
-            Self::Share(_) => 1,
-            Self::Balance => 2,
+            Self::ThreeReplicas(_) => 1,
+            Self::Share(_) => 2,
+            Self::Balance => 3,
         }
     }
 
@@ -104,6 +134,10 @@ impl Goal {
                     METADATA_TOPIC => tier,
                     _ => 0,
                 };
+                Ok(balance::add_replicas(cluster, wanted))
+            }
+            Self::ThreeReplicas(topics) => {
+                let wanted = |it: &Partition| if topics.contains(&it.topic) { REPLICAS } else { 0 };
                 Ok(balance::add_replicas(cluster, wanted))
             }
             Self::Share(brokers) => balance::share(cluster, brokers),
@@ -142,6 +176,9 @@ impl fmt::Display for Goal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::InternalTopics { .. } => f.write_str("add replicas to the internal topics"),
+            Self::ThreeReplicas(_) => {
+                f.write_str("give three replicas to the topics whose factor nobody has chosen")
+            }
             Self::Share(brokers) => {
                 let ids: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
                 match ids.split_last() {
@@ -153,47 +190,6 @@ impl fmt::Display for Goal {
             }
             Self::Balance => f.write_str("even out the brokers"),
         }
-    }
-}
-
-impl Controller {
-    /// An internal topic that has a replica to spare for a higher `min.insync.replicas` than its own,
-    /// with the key that configures the minimum and its value. A topic that was created on one broker
-    /// has 1.
-    pub(super) fn due_min_isr(&self) -> Option<(&'static str, &'static str, u32)> {
-        let share_state = self.config.share().state_topic_min_isr.unsigned_abs().into();
-        let tier = self.config.tier_settings().metadata_min_isr.unsigned_abs().into();
-        let all = [
-            (
-                TRANSACTIONS,
-                "transaction.state.log.min.isr",
-                self.config.transaction_state_log_min_isr,
-            ),
-            (SHARE_STATE, "share.coordinator.state.topic.min.isr", share_state),
-            (METADATA_TOPIC, "rlmm.config.remote.log.metadata.topic.min.isr", tier),
-            (SCHEMAS, "transaction.state.log.min.isr", self.config.transaction_state_log_min_isr),
-        ];
-        all.into_iter().find(|&(name, _, wanted)| {
-            let topic = self.image.topics().named(name);
-            topic.filter(|_| Note::Joinable.is_set(&self.image)).is_some_and(|topic| {
-                self.image.configs().of_topic(&self.config, name).min_insync_replicas < wanted
-                    && topic
-                        .partitions()
-                        .all(|(_, it)| !it.is_reassigning() && it.isr.len() > wanted as usize)
-            })
-        })
-    }
-
-    /// Raises one such minimum to the configured value.
-    pub(super) fn raise_min_isr(&mut self) -> Decision<()> {
-        let Some((topic, key, wanted)) = self.due_min_isr() else {
-            return Decision::unchanged(());
-        };
-        tracing::info!("the controller raises min.insync.replicas of {topic} to {key}={wanted}");
-        let set = vec![(activate::MIN_ISR.to_owned(), 0, Some(wanted.to_string()))];
-        let resource = ConfigResource::topic(topic);
-        let resources = vec![AlterResource { resource, change: ConfigsChange::Incremental(set) }];
-        self.alter_configs(&AlterConfigs { resources, ..AlterConfigs::default() }).map(drop)
     }
 }
 
@@ -210,5 +206,5 @@ pub fn model(image: &Image, config: &Config) -> Cluster {
     model
 }
 
-const OFFSETS: &str = "__consumer_offsets";
-const SHARE_STATE: &str = "__share_group_state";
+pub(super) const OFFSETS: &str = "__consumer_offsets";
+pub(super) const SHARE_STATE: &str = "__share_group_state";

@@ -12,6 +12,7 @@
 
 mod goal;
 mod ledger;
+mod minimum;
 mod replaced;
 mod watch;
 
@@ -38,7 +39,7 @@ use crate::image::{Image, Partition, directory};
 pub struct Driver {
     job: Option<Job>,
     /// For each goal by its rank.
-    retries: [Retry; 3],
+    retries: [Retry; 4],
     /// When continuous balancing last ended a plan.
     balanced_at: Option<Duration>,
     /// No plan is made before this, so that a command's plan can go on after a gap between its moves.
@@ -87,7 +88,7 @@ impl Default for Driver {
         let backoff = Backoff::new(Duration::from_secs(1), RETRY_MAX);
         Self {
             job: None,
-            retries: [(); 3].map(|()| Retry { at: Duration::ZERO, backoff, logged: None }),
+            retries: [(); 4].map(|()| Retry { at: Duration::ZERO, backoff, logged: None }),
             balanced_at: None,
             quiet_until: Duration::ZERO,
             down_since: SortedMap::new(),
@@ -108,7 +109,7 @@ impl Driver {
                 .map_or(BalancingStep::Step, BalancingStep::Measure);
         }
         self.watch = Watch::default();
-        if self.job.is_some() || controller.due_min_isr().is_some() {
+        if self.job.is_some() || controller.is_min_isr_due() {
             return BalancingStep::Step;
         }
         if !controller.config().odradek_balance_enable {
@@ -128,9 +129,9 @@ impl Driver {
         planned.moves.retain(|Waiting { planned, .. }| {
             !self.left_out.contains_key(&(planned.topic.to_string(), planned.partition.0))
         });
-        // A share may end without these partitions, but the internal topics still lack replicas.
+        // A share may end without these partitions, but a topic still lacks replicas.
         planned.is_complete &=
-            planned.moves.len() == count || !matches!(goal, Goal::InternalTopics { .. });
+            planned.moves.len() == count || matches!(goal, Goal::Share(_) | Goal::Balance);
         let kind = planned.obstacle.as_ref().map(std::mem::discriminant);
         let logged = &mut self.retries[goal.rank()].logged;
         if std::mem::replace(logged, kind) != kind
@@ -200,7 +201,12 @@ impl Driver {
         let interval = Duration::from_millis(config.odradek_balance_interval_ms.unsigned_abs());
         let is_due = self.balanced_at.is_none_or(|at| now.saturating_sub(at) >= interval);
         let balance = (config.odradek_balance_enable && is_due).then_some(Goal::Balance);
-        let goals = [Goal::internal_topics(controller), Goal::share(controller.image()), balance];
+        let goals = [
+            Goal::internal_topics(controller),
+            Goal::three_replicas(controller),
+            Goal::share(controller.image()),
+            balance,
+        ];
         goals.into_iter().flatten().find(|goal| self.retries[goal.rank()].at <= now)
     }
 
@@ -327,7 +333,7 @@ impl Driver {
         let has_more = |job: &&Job| !job.left.moves.is_empty() && running.len() < MOVES_MAX;
         let Some(job) = self.job.as_ref().filter(has_more) else { return decision };
         if now > job.expires
-            || self.goal(now, controller).as_ref() != Some(&job.goal)
+            || !self.goal(now, controller).is_some_and(|it| it.continues(&job.goal))
             || is_other_moving(&controller.image, running)
         {
             self.abandon();
@@ -381,7 +387,7 @@ impl Driver {
         match goal {
             Goal::Share(brokers) => return end_shares(controller, brokers.into_iter()),
             Goal::Balance => self.balanced_at = Some(now),
-            Goal::InternalTopics { .. } => {}
+            Goal::InternalTopics { .. } | Goal::ThreeReplicas(_) => {}
         }
         Decision::unchanged(())
     }
@@ -410,7 +416,8 @@ fn reassign(
     let (topic, partition) = (it.topic.clone(), PartitionId(it.partition));
     let partitions = vec![PartitionReassignment { topic, partition, replicas }];
     let request = AlterReassignments { partitions, allow_replication_factor_change: true };
-    controller.alter_reassignments(&request).map(|all| all.iter().all(|it| it.result.is_ok()))
+    let (records, outcomes) = controller.reassign_all(&request);
+    controller.decide(records, outcomes.iter().all(|it| it.result.is_ok()))
 }
 
 fn end_shares(

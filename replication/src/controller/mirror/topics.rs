@@ -91,7 +91,6 @@ impl Controller {
             Some(source_topic_id).filter(|id| self.may_keep_id(source) && !it.created.contains(id));
         let mut records = Vec::new();
         let id = self.create_topic(turn, &new, kept, &mut records).map_err(with_remedy)?.id;
-        self.warn_of_few_replicas(&new);
         let entry = MirroredTopic {
             mirror: it.mirror.name.clone(),
             state: TopicState::Mirroring,
