@@ -1,5 +1,8 @@
 //! Describes and alters the configurations of topics, brokers, groups and other resources.
 
+pub mod danger;
+pub mod values;
+
 use std::fmt;
 
 use anyhow::{Context, Result};

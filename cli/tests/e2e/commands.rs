@@ -415,3 +415,27 @@ fn an_open_transaction_is_listed_and_aborted() {
     assert!(unknown.contains("TRANSACTIONAL_ID_NOT_FOUND"), "{unknown}");
     assert!(!run(&["list"]).expect_success().contains("nobody's"));
 }
+
+#[test]
+fn on_a_terminal_a_change_that_deletes_records_needs_a_confirmation() {
+    let (broker, topic) = (Broker::start(), unique("asked"));
+    create_topic(broker.address(), &topic, 1, &[]);
+    let typed = |line: String, keys: &str| {
+        let mut command = Command::new(binary());
+        command.args(line.split(' ')).env("ODRADEK_BOOTSTRAP_SERVER", broker.address());
+        process::on_terminal(command, keys, LIMIT)
+    };
+    let retention = || {
+        json(&broker, &format!("config describe --topic {topic} retention.ms"))[0]["value"].take()
+    };
+    for command in ["topic alter", "config alter --topic"] {
+        let declined = typed(format!("{command} {topic} --set retention.ms=7"), "n\n");
+        assert!(declined.expect_failure().contains("retention.ms changes from 7d to 7ms."));
+    }
+    assert_eq!(retention(), "604800000");
+    for (change, keys, asks) in [("8d", "", false), ("6d", "y\n", true), ("5d --yes", "", false)] {
+        let line = format!("topic alter {topic} --set retention.ms={change}");
+        assert_eq!(typed(line, keys).expect_success().contains("[y/N]"), asks, "{change}");
+    }
+    eventually("the last change shows", LIMIT, || (retention() == "432000000").then_some(()));
+}

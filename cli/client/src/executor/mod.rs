@@ -19,7 +19,7 @@ pub use self::execute::execute;
 pub use self::execute::execute_while;
 pub use self::operator::{Operator, Step};
 pub(crate) use self::overrides::{Overrides, UNSUPPORTED};
-pub use self::progress::{confirm, note, say, warn_of_pauses};
+pub use self::progress::{confirm, is_interactive, note, say, warn_of_pauses};
 pub use self::rate::RATE;
 pub(crate) use self::rate::default_rate;
 pub(crate) use self::throttle::clear_leftovers;

@@ -151,6 +151,12 @@ pub fn note(line: &str) {
     write(&format!("{line}\n"));
 }
 
+/// Whether a person runs the command. A script that was started from a terminal still has it as its input, but
+/// often captures an output.
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks `question` on the terminal, and fails unless the answer is yes. `what` names the deed.
 pub fn confirm(question: &str, what: &str) -> Result<()> {
     ensure!(

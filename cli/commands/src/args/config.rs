@@ -51,6 +51,9 @@ pub enum ConfigCommand {
         /// Only validate the change, without applying it.
         #[arg(long)]
         dry_run: bool,
+        /// On a terminal, do not ask for confirmation of a change that deletes records.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Print every key with its type, default, range and meaning.
     Reference {

@@ -279,8 +279,8 @@ pub struct AlterArgs {
     /// A configuration to reset to its default; may be repeated.
     #[arg(long = "delete-config", visible_alias = "delete", value_name = "KEY")]
     pub(crate) delete_configs: Vec<String>,
-    /// Do not ask for confirmation if writes with acks=all would fail until the new replicas are in
-    /// sync.
+    /// Do not ask for confirmation of a change that cannot be undone, or if writes with acks=all
+    /// would fail until the new replicas are in sync.
     #[arg(long, short)]
     pub(crate) yes: bool,
 }

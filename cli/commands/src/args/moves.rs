@@ -78,7 +78,10 @@ pub struct ElectArgs {
     #[arg(long)]
     pub(crate) unclean: bool,
     /// If no replica can lead, start the partition again on another broker, empty. All its records
-    /// are lost, and its former brokers delete them if they return.
+    /// are lost, even if its former brokers return.
     #[arg(long, requires = "unclean", conflicts_with = "all")]
     pub(crate) replicas_are_lost: bool,
+    /// On a terminal, do not ask for confirmation of an unclean election.
+    #[arg(long, short, requires = "unclean")]
+    pub(crate) yes: bool,
 }

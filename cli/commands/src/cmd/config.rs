@@ -41,7 +41,7 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
                 false => show(&entries, *synonyms, *documentation),
             }
         }
-        ConfigCommand::Alter { bootstrap, entity, set, delete, append, subtract, dry_run } => {
+        ConfigCommand::Alter { bootstrap, entity, set, delete, append, subtract, dry_run, yes } => {
             let mut cluster = bootstrap.connect()?;
             let resource = resource(entity)?;
             let set = to_numbers(set)?;
@@ -51,7 +51,12 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
             let subtract = subtract?.into_iter().map(|(key, value)| Change::Subtract(key, value));
             let delete = delete.iter().map(|key| Change::Delete(key));
             let changes: Vec<_> = set.chain(append).chain(subtract).chain(delete).collect();
-            configs::alter(&mut cluster, &resource, &changes, *dry_run)
+            let consent = match *dry_run || *yes {
+                true => Ok(()),
+                false => super::consent::ask(&mut cluster, &resource, &changes, None),
+            };
+            consent
+                .and_then(|()| configs::alter(&mut cluster, &resource, &changes, *dry_run))
                 .map_err(|error| explain(&mut cluster, entity, error))?;
             match dry_run {
                 true => println!("{resource} could be altered so."),

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use client::cluster::{Cluster, Partition, missing};
 use client::configs::{self, Resource};
-use client::executor::note;
+use client::executor::{confirm, is_interactive, note};
 use client::gaps::Gaps;
 use client::groups::{self, Groups};
 use client::moves::{self, RejectedPartitions};
@@ -34,6 +34,9 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
         &mut cluster,
         &of_metadata.map(|(at, _)| at.partition).collect::<Vec<_>>(),
     )?;
+    if leaderless().next().is_some() && !args.yes && is_interactive() {
+        ask(args)?;
+    }
     let all: Vec<_> = chosen.keys().cloned().collect();
     let mut rejected = moves::elect(&mut cluster, &all, unclean)?;
     let has_no_candidate = |rejected: &RejectedPartitions, at| {
@@ -70,6 +73,16 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
     };
     ensure!(failures.is_empty(), "the election failed for {}{remedy}", failures.join("; "));
     Ok(())
+}
+
+fn ask(args: &ElectArgs) -> Result<()> {
+    if args.replicas_are_lost {
+        note(
+            "warning: a partition without a running replica starts again empty. If its broker is \
+             only stopped, start that broker instead, and nothing is lost.",
+        );
+    }
+    confirm("Give up these records?", "the election")
 }
 
 /// The partitions to elect leaders for, with their state if they exist.
@@ -235,7 +248,7 @@ fn start_empty(cluster: &mut Cluster, at: &TopicPartition, partition: &Partition
     }
     note(&format!(
         "warning: all records of {at} are lost. It has one replica now, on broker {broker}. Broker \
-         {} deletes what it has of it.",
+         {} no longer serves what it has of it.",
         ids(&partition.replicas)
     ));
     Ok(())

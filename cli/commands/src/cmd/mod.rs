@@ -3,6 +3,7 @@
 mod acl;
 mod balance;
 mod config;
+mod consent;
 mod consume;
 pub mod dev;
 mod elect;

@@ -93,27 +93,30 @@ fn alter(args: &AlterArgs) -> Result<()> {
     let sets = key_values(&sets)?.into_iter().map(|(name, value)| Change::Set(name, value));
     let deletes = args.delete_configs.iter().map(|name| Change::Delete(name));
     let changes: Vec<_> = sets.chain(deletes).collect();
-    if let Some(factor) = *replication_factor {
-        let (cluster, factor) = (&mut bootstrap.connect()?, usize::from(factor));
-        return super::replication_factor::change(cluster, args, factor, &changes);
-    }
-    if pace.throttle.is_some() {
+    if replication_factor.is_none() && pace.throttle.is_some() {
         bail!("--throttle limits only a change of --replication-factor");
     }
-    if partitions.is_none() && changes.is_empty() {
+    if replication_factor.is_none() && partitions.is_none() && changes.is_empty() {
         bail!(
             "nothing to alter: give --partitions, --config or --delete-config, or \
              --replication-factor"
         );
     }
-    let mut cluster = bootstrap.connect()?;
+    let (mut cluster, resource) = (bootstrap.connect()?, Resource::Topic(topic.clone()));
+    if !args.yes {
+        super::consent::ask(&mut cluster, &resource, &changes, *partitions)
+            .map_err(|error| missing::explain(&mut cluster, topic, error))?;
+    }
+    if let Some(factor) = *replication_factor {
+        return super::replication_factor::change(&mut cluster, args, factor.into(), &changes);
+    }
     if let Some(count) = *partitions {
         topics::grow(&mut cluster, topic, count, &[])
             .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Topic {topic} has {count} partitions now.");
     }
     if !changes.is_empty() {
-        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)
+        configs::alter(&mut cluster, &resource, &changes, false)
             .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Altered topic {topic}.");
     }

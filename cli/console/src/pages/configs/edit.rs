@@ -1,12 +1,12 @@
 //! The fields for settings, and the change that they describe.
 
 use anyhow::{Context, Result, ensure};
+use client::configs::values::{Values, limit};
 use client::configs::{Change, Resource};
 use client::units::{self, ConfigUnit};
 use config::secret::redact;
 use lean::SortedSet;
 
-use super::values::{Difference, Values, limit};
 use crate::params::Params;
 use crate::view::{Form, cell};
 
@@ -69,13 +69,6 @@ impl Edit {
         let sets = self.sets.iter().map(|(key, value)| [set.to_owned(), format!("{key}={value}")]);
         sets.chain(self.resets.iter().map(|key| [reset.to_owned(), key.clone()]))
             .flatten()
-            .collect()
-    }
-
-    pub(crate) fn differences(&self, values: Values<'_>) -> Vec<Difference> {
-        let sets = self.sets.iter().map(|(key, value)| (key, Some(value.clone())));
-        let all = sets.chain(self.resets.iter().map(|key| (key, values.inherited(key))));
-        all.map(|(key, after)| Difference { name: key.clone(), before: values.current(key), after })
             .collect()
     }
 }

@@ -1,10 +1,10 @@
 //! Tables of settings, and of their changes.
 
+use client::configs::values::{Difference, Values};
 use client::configs::{Entry, Resource, Source};
 use lean::Sort as _;
 use maud::{Html, html};
 
-use super::values::{Difference, Values};
 use crate::request::Request;
 use crate::url::Url;
 use crate::view::{Cell, Page, Table, Tone, cell};

@@ -2,6 +2,8 @@
 
 use anyhow::{Result, bail, ensure};
 use client::cluster::Cluster;
+use client::configs::danger::{Subject, danger, topic_key};
+use client::configs::values::{Difference, Values};
 use client::configs::{self, Entry, Resource};
 use client::throttles::add_default_rates;
 use lean::SortedSet;
@@ -9,10 +11,8 @@ use maud::html;
 
 use crate::action::{self, Done, Plan};
 use crate::failure::{needing, not_found, unavailable};
-use crate::pages::configs::danger::{Subject, danger, topic_key};
 use crate::pages::configs::edit::{Edit, alter_fields};
 use crate::pages::configs::tables;
-use crate::pages::configs::values::{Difference, Values};
 use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
@@ -56,7 +56,7 @@ fn plan<'a>(request: &'a Request<'_>, id: i32, values: Values<'_>) -> Result<Pla
     ensure!(!edit.is_empty(), "there is nothing to alter: give a setting");
     let checked = configs::alter(&mut cluster, &resource, &edit.changes(), true);
     needing("ALTER_CONFIGS on the cluster", checked)?;
-    let differences = edit.differences(values);
+    let differences = values.differences(&edit.changes());
     let (mut all, mut words) = (differences.clone(), vec!["config".to_owned(), "alter".to_owned()]);
     if resource == Resource::BrokerDefault {
         all.extend(on_other_brokers(request, &mut cluster, id, &edit)?);
@@ -102,7 +102,7 @@ fn on_other_brokers(
             request.gap(format!("The settings of broker {} were not compared.", node.id));
         }
         let values = Values { resource: &Resource::BrokerDefault, entries: &entries };
-        all.extend(edit.differences(values));
+        all.extend(values.differences(&edit.changes()));
     }
     Ok(all)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use client::cluster::retries::Retries;
 use client::cluster::{Cluster, Topic};
+use client::configs::values::{Difference, Values};
 use client::configs::{self, Resource};
 use client::topics::{self, NewTopic};
 use hyper::StatusCode;
@@ -16,7 +17,6 @@ use crate::action::{self, Done, Plan};
 use crate::failure::Failure;
 use crate::pages::configs::edit::{Edit, alter_fields, set_fields};
 use crate::pages::configs::tables;
-use crate::pages::configs::values::{Difference, Values};
 use crate::pages::groups;
 use crate::request::Request;
 use crate::response::Response;
@@ -106,7 +106,7 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
         entries = configs::describe(&mut cluster, &resource)?;
     }
     let values = Values { resource: &resource, entries: &entries };
-    let mut differences = edit.differences(values);
+    let mut differences = values.differences(&edit.changes());
     differences.extend(partitions.map(|after| Difference {
         name: "partitions".to_owned(),
         before: Some(count.to_string()),

@@ -5,13 +5,13 @@
 
 use anyhow::{Context, Result};
 use client::cluster::{Cluster, Topic};
+use client::configs::danger::{Subject, danger};
+use client::configs::values::{Difference, Values, is_true, limit};
 use client::offsets::{self, EARLIEST, LATEST};
 use client::times::now_ms;
 use maud::html;
 use wire::msg::describe_facts::{ReplicaFacts, kept};
 
-use crate::pages::configs::danger::{Subject, danger};
-use crate::pages::configs::values::{Difference, Values, is_true, limit};
 use crate::request::Request;
 use crate::snapshot::Snapshot;
 use crate::view::{Page, cell};

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use client::cluster::missing;
+use client::configs::values::Values;
 use client::configs::{self, Resource};
 
 use super::frame;
 use crate::failure::needing;
 use crate::pages::configs::tables;
-use crate::pages::configs::values::Values;
 use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;

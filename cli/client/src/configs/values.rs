@@ -1,33 +1,46 @@
 //! The value of a key, now and without some of its sources.
 
-use client::configs::{Entry, Resource, Source};
+use super::{Change, Entry, Resource, Source};
 
 /// A setting before and after a change. `None` is not set, or not known.
 #[derive(Debug, Clone)]
-pub(crate) struct Difference {
-    pub(crate) name: String,
-    pub(crate) before: Option<String>,
-    pub(crate) after: Option<String>,
+pub struct Difference {
+    pub name: String,
+    pub before: Option<String>,
+    pub after: Option<String>,
 }
 
 /// The settings of a resource. For the brokers' default, `entries` are those of one broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Values<'a> {
-    pub(crate) resource: &'a Resource,
-    pub(crate) entries: &'a [Entry],
+pub struct Values<'a> {
+    pub resource: &'a Resource,
+    pub entries: &'a [Entry],
 }
 
 impl Values<'_> {
-    pub(crate) fn current(self, name: &str) -> Option<String> {
+    pub fn current(self, name: &str) -> Option<String> {
         self.first(name, &|source| !self.is_overridden_by(source))
     }
 
     /// The value that a key has if the resource does not set it.
-    pub(crate) fn inherited(self, name: &str) -> Option<String> {
+    pub fn inherited(self, name: &str) -> Option<String> {
         self.first(name, &|source| !self.is_overridden_by(source) && !source.is_own(self.resource))
     }
 
-    pub(crate) fn after(self, differences: &[Difference], name: &str) -> Option<String> {
+    /// What these changes do to the values. The result of a change to a list is not known.
+    pub fn differences(self, changes: &[Change<'_>]) -> Vec<Difference> {
+        let each = changes.iter().map(|change| {
+            let (name, after) = match *change {
+                Change::Set(name, value) => (name, Some(value.to_owned())),
+                Change::Delete(name) => (name, self.inherited(name)),
+                Change::Append(name, _) | Change::Subtract(name, _) => (name, None),
+            };
+            Difference { name: name.to_owned(), before: self.current(name), after }
+        });
+        each.collect()
+    }
+
+    pub fn after(self, differences: &[Difference], name: &str) -> Option<String> {
         let changed = differences.iter().find(|it| it.name == name);
         changed.map_or_else(|| self.current(name), |it| it.after.clone())
     }
@@ -59,20 +72,19 @@ impl Values<'_> {
 }
 
 /// A value that is a limit. Kafka writes a negative number for none.
-pub(crate) fn limit(value: Option<&str>) -> Option<i64> {
+pub fn limit(value: Option<&str>) -> Option<i64> {
     let number = value?.trim().parse::<i64>().ok()?;
     Some(if number < 0 { i64::MAX } else { number })
 }
 
-pub(crate) fn is_true(value: Option<&str>) -> bool {
+pub fn is_true(value: Option<&str>) -> bool {
     value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 #[cfg(test)]
 mod tests {
-    use client::configs::Synonym;
-
     use super::*;
+    use crate::configs::Synonym;
 
     const HOURS: (&str, &str, Source) = ("log.retention.hours", "168", Source::DEFAULT);
 

@@ -10,17 +10,17 @@ use super::values::{Difference, is_true, limit};
 
 /// What decides whether a key deletes anything.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Subject {
+pub struct Subject {
     /// After the change.
-    pub(crate) is_compacted: bool,
+    pub is_compacted: bool,
     /// Before or after the change.
-    pub(crate) is_tiered: bool,
+    pub is_tiered: bool,
     /// In the object store, if that is known. A topic that is not tiered can still have some.
-    pub(crate) remote_bytes: Option<i64>,
+    pub remote_bytes: Option<i64>,
 }
 
 /// What a change of a topic's or a broker's key does that cannot be undone.
-pub(crate) fn danger(difference: &Difference, subject: Subject) -> Option<String> {
+pub fn danger(difference: &Difference, subject: Subject) -> Option<String> {
     let name = difference.name.as_str();
     let (before, after) = (difference.before.as_deref(), difference.after.as_deref());
     if before == after {
@@ -71,7 +71,7 @@ pub(crate) fn danger(difference: &Difference, subject: Subject) -> Option<String
 }
 
 /// The key of a topic whose default is this key of a broker.
-pub(crate) fn topic_key(name: &str) -> Option<&'static str> {
+pub fn topic_key(name: &str) -> Option<&'static str> {
     let mut keys = config::keys::topic_keys();
     keys.find(|key| key.synonyms.iter().any(|it| it.name == name)).map(|key| key.name)
 }
