@@ -178,6 +178,12 @@ fn one_node_becomes_three_and_survives_new_disks() {
         run(command).expect_success();
     }
     ["orders", "__consumer_offsets"].iter().for_each(|topic| in_sync(&one, topic));
+    for topic in ["orders", "__consumer_offsets"] {
+        let describe = format!("config describe --topic {topic} min.insync.replicas");
+        eventually("the minimum is two", LIMIT, || {
+            at(&one, &describe, "").out.contains("min.insync.replicas  2").then_some(())
+        });
+    }
 
     drop(first);
     at(&two, "produce orders", "meanwhile\n").expect_success();
