@@ -106,16 +106,10 @@ pub fn redact_url(url: &str) -> String {
     }
 }
 
-/// Hides the user and password if the value is an HTTP URL, so that it can be shown to a client. The URL's query stays,
-/// because it is rarely secret, and tools compare the value with the one that they have configured.
+/// Hides the login and the query if the value is an HTTP URL, so that it can be shown to a client.
 pub(crate) fn without_login(key: &str, value: String) -> String {
     let is_url = URL_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
-    let hidden = value.split_once("://").filter(|(scheme, _)| is_url && scheme.starts_with("http"));
-    let hidden = hidden.and_then(|(scheme, rest)| {
-        let before_query = rest.split('?').next()?;
-        Some(format!("{scheme}://{HIDDEN}{}", &rest[before_query.rfind('@')?..]))
-    });
-    hidden.unwrap_or(value)
+    if is_url && value.starts_with("http") { redact_url(&value) } else { value }
 }
 
 /// `key = value`, with the value only if the key is known to be public.

@@ -152,11 +152,13 @@ fn groups_and_subscriptions_are_described() {
 }
 
 #[test]
-fn a_url_is_described_without_its_login() {
+fn a_url_is_described_without_its_login_and_its_query() {
     for key in ["sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url"] {
         for (url, shown) in [
-            ("https://me:zebra/@7@a/keys?app=1", "https://[hidden]@a/keys?app=1"),
-            ("https://a/keys?user=me@b", "https://a/keys?user=me@b"),
+            ("https://me:zebra/@7@a/keys?app=1", "https://[hidden]@a/keys?[hidden]"),
+            ("https://a/keys?key=zebra7", "https://a/keys?[hidden]"),
+            ("https://a/keys?user=me@b", "https://[hidden]"),
+            ("https://a/keys", "https://a/keys"),
             ("file:///me@b/keys", "file:///me@b/keys"),
         ] {
             let config = Config::builder().set(&format!("{key}={url}")).build().expect("valid");
