@@ -33,6 +33,7 @@ SETTINGS: Settings = {
 LOGINS: Settings = {
     "security.inter.broker.protocol": "SASL_PLAINTEXT",
     "sasl.enabled.mechanisms": "OAUTHBEARER",
+    "sasl.oauthbearer.expected.issuer": "benches",
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:admin",
 }

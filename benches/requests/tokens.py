@@ -15,7 +15,7 @@ class Issuer:
         self.keys.write_text(json.dumps({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": encoded(public)}]}))
 
     def token(self, user: str, groups: list[str]) -> str:
-        claims = {"sub": user, "iat": 1, "exp": int(time.time()) + 86_400, "groups": groups}
+        claims = {"iss": "benches", "sub": user, "iat": 1, "exp": int(time.time()) + 86_400, "groups": groups}
         signed = ".".join(encoded(json.dumps(it, separators=(",", ":")).encode()) for it in ({"alg": "EdDSA"}, claims))
         self.signed.write_text(signed)
         return f"{signed}.{encoded(openssl('pkeyutl', '-sign', '-rawin', '-inkey', self.key, '-in', self.signed))}"

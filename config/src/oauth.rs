@@ -28,7 +28,7 @@ pub struct OAuth {
     pub audiences: Vec<String>,
     /// Whether a token may name any audience instead, if `audiences` is empty.
     pub allows_any_audience: bool,
-    /// The issuer that a token must name.
+    /// The issuer that a token must name; `None` only if the operator has allowed any.
     pub issuer: Option<String>,
     /// The allowed clock skew in seconds.
     pub skew_s: i64,
@@ -90,6 +90,15 @@ pub(crate) fn read(
         Some(Ok(Value::List(names))) => names,
         _ => settings.sasl_oauthbearer_expected_audience.clone(),
     };
+    let flag = |key, all: bool| own(key).map_or(all, |text| text.eq_ignore_ascii_case("true"));
+    let issuer = text(ISSUER, &settings.sasl_oauthbearer_expected_issuer);
+    if issuer.is_none() && !flag(ANY_ISSUER, settings.sasl_oauthbearer_allow_unverified_issuer) {
+        return Err(fail(format!(
+            "the listener {listener} offers OAUTHBEARER, but would accept the tokens of every tenant \
+             that shares the provider's keys: set {ISSUER} to the claim iss of your tokens, or \
+             {ANY_ISSUER}=true if they have none"
+        )));
+    }
     let time =
         |key, all| Duration::from_millis(u64::try_from(number(key, all)).unwrap_or_default());
     Ok(OAuth {
@@ -97,11 +106,11 @@ pub(crate) fn read(
         refresh: time(REFRESH, settings.sasl_oauthbearer_jwks_endpoint_refresh_ms),
         max_stale: time(MAX_STALE, settings.oauth_jwks_max_stale_ms),
         audiences,
-        allows_any_audience: match own(ANY_AUDIENCE) {
-            Some(text) => text.eq_ignore_ascii_case("true"),
-            None => settings.sasl_oauthbearer_allow_unverified_audience,
-        },
-        issuer: text(ISSUER, &settings.sasl_oauthbearer_expected_issuer),
+        allows_any_audience: flag(
+            ANY_AUDIENCE,
+            settings.sasl_oauthbearer_allow_unverified_audience,
+        ),
+        issuer,
         skew_s: number(SKEW, settings.sasl_oauthbearer_clock_skew_seconds.into()),
         user_claim: own(USER).unwrap_or_else(|| settings.sasl_oauthbearer_sub_claim_name.clone()),
         scope_claim: own(SCOPE)
@@ -158,6 +167,7 @@ mod tests {
     fn load(sets: &[&str]) -> Result<Config, String> {
         let builder = Config::builder().set("listeners=SASL_PLAINTEXT://h:1");
         let builder = builder.set("sasl.enabled.mechanisms=OAUTHBEARER");
+        let builder = builder.set("sasl.oauthbearer.expected.issuer=someone");
         let builder = sets.iter().fold(builder, |builder, set| builder.set(set));
         builder.build().map_err(|errors| errors.to_string())
     }
@@ -195,6 +205,23 @@ mod tests {
         let on = "sasl.oauthbearer.allow.unverified.audience=true";
         let off = "listener.name.sasl_plaintext.sasl.oauthbearer.allow.unverified.audience=false";
         assert_eq!([allows(&[]), allows(&[on]), allows(&[on, off])], [false, true, false]);
+    }
+
+    #[test]
+    fn the_issuer_is_required_unless_any_is_allowed() {
+        let keys =
+            ["sasl.oauthbearer.jwks.endpoint.url=file:/k", "sasl.oauthbearer.expected.issuer="];
+        let with = |sets: &[&str]| load(&[&keys[..], sets].concat());
+        let any = "sasl.oauthbearer.allow.unverified.issuer=true";
+        let not_here =
+            "listener.name.sasl_plaintext.sasl.oauthbearer.allow.unverified.issuer=false";
+        for sets in [&[][..], &[any, not_here]] {
+            assert!(with(sets).expect_err("no issuer").contains(&format!("set {ISSUER}")));
+        }
+        assert!(with(&[any]).is_ok());
+        assert!(
+            with(&["listener.name.sasl_plaintext.sasl.oauthbearer.expected.issuer=me"]).is_ok()
+        );
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod pages;
 mod params;
 mod proxy;
 mod readers;
+mod recheck;
 mod registry;
 mod request;
 mod response;

@@ -121,6 +121,7 @@ mod tests {
             let tokens = [
                 "listener.name.out.sasl.enabled.mechanisms=OAUTHBEARER",
                 "sasl.oauthbearer.jwks.endpoint.url=file:/k",
+                "sasl.oauthbearer.allow.unverified.issuer=true",
             ];
             let config = config(protocols, &[&tokens, more].concat());
             let chosen = choose(&config).ok()?;

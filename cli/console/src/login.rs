@@ -78,6 +78,7 @@ pub(crate) fn admit(
     } else {
         return Err(unauthorized(format!("The cluster requires a login; {}", remedy(console))));
     };
+    request.viewer.confirm_login()?;
     Ok(None)
 }
 

@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use client::cluster::Cluster;
 use client::conn::Access;
 use config::client::ClientLogin;
 use security::client::random_text;
 
 use crate::cache::{ByType, Cache, Entry, lock};
 use crate::oidc::Identity;
+use crate::recheck::Recheck;
 
 pub(super) struct Viewer {
     access: Access,
@@ -23,6 +25,7 @@ pub(super) struct Viewer {
     /// Unlike the caches, this lasts as long as the viewer.
     pub(super) kept: ByType,
     used: Mutex<Instant>,
+    recheck: Arc<Recheck>,
     /// The results of the last changes, by the id in the URL that shows each.
     results: Mutex<VecDeque<(String, Outcome)>>,
 }
@@ -47,6 +50,7 @@ impl Viewer {
             caches: ByType::default(),
             kept: ByType::default(),
             used: Mutex::new(Instant::now()),
+            recheck: Recheck::new(),
             results: Mutex::default(),
         })
     }
@@ -84,6 +88,12 @@ impl Viewer {
         let bootstrap = self.access.bootstrap().split(',');
         servers.extend(bootstrap.filter(|it| !others.iter().any(|other| other == it)));
         Access { servers: servers.join(","), ..self.access.clone() }
+    }
+
+    /// Fails if the cluster no longer accepts this user's password or token.
+    pub(super) fn confirm_login(self: &Arc<Self>) -> Result<()> {
+        let viewer = Arc::clone(self);
+        self.recheck.confirm(Box::new(move || Cluster::connect_briefly(viewer.access()).map(drop)))
     }
 
     pub(super) fn learn(&self, responding: Vec<String>) {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::quorum::CLUSTER;
 use crate::support::broker::{self, Broker, binary, free_port};
 use crate::support::{eventually, process};
-use crate::tokens::Issuer;
+use crate::tokens::{ISSUER, Issuer};
 
 /// Returns the provider's URL, and the number of tokens that it has given to nodes. These tokens expire after
 /// four seconds.
@@ -63,6 +63,7 @@ fn commands_and_nodes_log_in_with_a_clients_secret_and_nodes_renew_their_tokens(
             "sasl.mechanism.controller.protocol=OAUTHBEARER",
             &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
             "sasl.oauthbearer.expected.audience=odradek",
+            ISSUER,
             &format!("sasl.oauthbearer.token.endpoint.url={url}"),
             "sasl.oauthbearer.client.credentials.client.id=node",
             "sasl.oauthbearer.client.credentials.client.secret=hush",

@@ -79,6 +79,9 @@ fn a_delegation_token_stands_for_its_owner() {
     assert_eq!(row(&send_request(&describe)), None);
 }
 
+/// The setting that accepts the tokens of an [`Issuer`].
+pub(crate) const ISSUER: &str = "sasl.oauthbearer.expected.issuer=tests";
+
 /// An OAuth issuer that signs test tokens.
 pub(crate) struct Issuer(KeyPair);
 
@@ -102,7 +105,7 @@ impl Issuer {
     /// A token for `user` whose claim `groups` has these names.
     pub(crate) fn token_of_member(&self, user: &str, groups: &[String]) -> String {
         let claims = format!(
-            r#"{{"sub":"{user}","aud":"odradek","iat":1,"exp":4000000000,"groups":{groups:?}}}"#
+            r#"{{"iss":"tests","sub":"{user}","aud":"odradek","iat":1,"exp":4000000000,"groups":{groups:?}}}"#
         );
         let parts = [r#"{"alg":"EdDSA","kid":"1"}"#, claims.as_str()];
         self.sign(&parts.map(|it| URL_SAFE_NO_PAD.encode(it)).join("."))
@@ -125,7 +128,7 @@ fn unsigned(header: &str, user: &str, seconds: i64) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let now = i64::try_from(now).expect("before the sun dies");
     let claims = format!(
-        r#"{{"sub":"{user}","aud":"odradek","iat":{},"exp":{}}}"#,
+        r#"{{"iss":"tests","sub":"{user}","aud":"odradek","iat":{},"exp":{}}}"#,
         now - 100,
         now + seconds
     );
@@ -173,6 +176,7 @@ fn who_has_a_signed_token_gets_in() {
         "sasl.enabled.mechanisms=OAUTHBEARER",
         &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
         "sasl.oauthbearer.expected.audience=odradek",
+        ISSUER,
         "sasl.oauthbearer.clock.skew.seconds=0",
     ];
     let plain = ["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT"];
@@ -218,7 +222,6 @@ fn who_has_a_signed_token_gets_in() {
     eventually("the token ends", raw::LIMIT, || (!is_served()).then_some(()));
     let ended = "did not log in again before its login ended";
     eventually(ended, Duration::from_secs(10), || broker.log().contains(ended).then_some(()));
-    assert!(broker.log().contains("set sasl.oauthbearer.expected.issuer"), "{}", broker.log());
     let none = unsigned(r#"{"alg":"none"}"#, "admin", 60) + ".";
     for (token, why) in [
         (none, "is not signed (alg: none)"),

@@ -311,6 +311,7 @@ mod tests {
                 .set("listeners=SASL_PLAINTEXT://h:1")
                 .set("sasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256")
                 .set("sasl.oauthbearer.jwks.endpoint.url=file:/keys")
+                .set("sasl.oauthbearer.expected.issuer=me")
                 .set(&format!("sasl.mechanism.inter.broker.protocol={mechanism}"))
                 .set(&format!("{}=common", IDS[0]))
                 .set(&format!("{}=hush", SECRETS[0]));

@@ -146,8 +146,10 @@ keys! {
             "Whether tokens for any audience, so also for other services, are accepted if none is expected.";
         "sasl.oauthbearer.expected.issuer" sasl_oauthbearer_expected_issuer: OptText, fixed,
             example("https://login.example.com"),
-            "Issuer that a token must name. If not set, any issuer is accepted as long as the \
-             signature is valid.";
+            "Issuer that a token must name. A listener with OAUTHBEARER needs it, because \
+             providers may sign the tokens of all their tenants with the same keys.";
+        "sasl.oauthbearer.allow.unverified.issuer" sasl_oauthbearer_allow_unverified_issuer: Bool = false, fixed,
+            "Whether a node may start without an expected issuer, and then accepts tokens of any issuer.";
         "sasl.oauthbearer.clock.skew.seconds" sasl_oauthbearer_clock_skew_seconds: Count = 30, fixed,
             "Allowed difference between the clocks of this broker and the token issuer.";
         "sasl.oauthbearer.sub.claim.name" sasl_oauthbearer_sub_claim_name: Text = "sub", fixed,
@@ -157,6 +159,9 @@ keys! {
         "odradek.oauth.groups.claim" oauth_groups_claim: OptText, fixed, example("groups"),
             "The token claim with the user's groups, which ACLs name as `Group:NAME`: a top-level \
              name, or a JSON pointer such as `/realm_access/roles`. If not set, users have no groups.";
+        "odradek.oauth.trusted.users" oauth_trusted_users: List = "", fixed, example("alice"),
+            "Names, without `User:`, that a token may have although they belong to a user with a \
+             password, a node or a super user. Whoever has such a name at the provider is that user here.";
         "delegation.token.max.lifetime.ms" delegation_token_max_lifetime_ms: Millis = 604_800_000, min(1), fixed,
             "Maximum lifetime of a delegation token, including renewals. Delegation tokens are \
              enabled by setting `delegation.token.secret.key`.";

@@ -31,9 +31,6 @@ keys! {
         "queued.max.requests": Count = 500, min(1), fixed,
             inert("queues are bounded in bytes, by queued.max.request.bytes"),
             "Number of queued requests at which the broker stops reading from connections.";
-        "sasl.oauthbearer.allow.unverified.issuer": Bool = false, fixed,
-            inert("without sasl.oauthbearer.expected.issuer, the node warns and accepts any issuer"),
-            "Whether a node may start without an expected issuer.";
         "socket.send.buffer.bytes": Int = 102_400, fixed, inert(KERNEL_BUFFERS),
             "Send buffer of a connection.";
         "socket.receive.buffer.bytes": Int = 102_400, fixed,

@@ -39,7 +39,8 @@ impl AlterCredentials {
 
 impl Controller {
     /// Sets and deletes credentials. Unlike Kafka, it accepts both mechanisms of a user in one
-    /// request, as `kafka-configs` sends them.
+    /// request, as `kafka-configs` sends them. A user who loses the last credential also loses its
+    /// delegation tokens.
     pub fn alter_credentials(
         &mut self,
         request: &AlterCredentials,
@@ -57,7 +58,22 @@ impl Controller {
             CredentialOutcome { user: user.to_owned(), result }
         });
         let outcomes = outcomes.collect();
+        let removed = self.removed_users(&records);
+        records.extend(self.remove_tokens_of(&removed));
         self.decide(records, outcomes)
+    }
+
+    /// The principals whom these records leave without a credential.
+    fn removed_users(&self, records: &[MetadataRecord]) -> SortedSet<String> {
+        let mut after = self.image.clone();
+        for record in records {
+            after.replay(record).expect("the records follow from this image");
+        }
+        let names = records.iter().filter_map(|record| match record {
+            MetadataRecord::RemoveUserScramCredential(it) => Some(&it.name),
+            _ => None,
+        });
+        names.filter(|it| !after.scram().has_user(it)).map(|it| format!("User:{it}")).collect()
     }
 
     fn alter_credential(

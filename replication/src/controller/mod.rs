@@ -53,6 +53,7 @@ pub mod reassign;
 pub mod recovery;
 mod rejection;
 pub mod restore;
+pub mod schema_ids;
 mod schema_validation;
 mod sessions;
 mod shortfall;

@@ -27,6 +27,8 @@ pub enum Note {
     /// The offset at which a replica was last elected that may have records of another history. When it changes,
     /// brokers compare their replicas outside the ISR with the leaders.
     UnprovenLeader,
+    /// The highest id that the schema registry has issued, which must outlast a loss of its topic's records.
+    HighestSchemaId,
     /// The node was started with `--cluster` or `--join`. The value is its controller
     /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
@@ -73,6 +75,7 @@ impl Note {
     pub fn node(self) -> Option<BrokerId> {
         match self {
             Self::Joinable | Self::MinIsrChosen | Self::Recoveries | Self::UnprovenLeader => None,
+            Self::HighestSchemaId => None,
             Self::Member(id)
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
@@ -108,6 +111,7 @@ impl Note {
             Self::MinIsrChosen => "odradek.min.isr.chosen".to_owned(),
             Self::Recoveries => "odradek.recoveries".to_owned(),
             Self::UnprovenLeader => "odradek.unproven.leader".to_owned(),
+            Self::HighestSchemaId => "odradek.highest.schema.id".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
@@ -132,6 +136,7 @@ impl Note {
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
         of_node
             .chain([Self::Joinable, Self::MinIsrChosen, Self::Recoveries, Self::UnprovenLeader])
+            .chain([Self::HighestSchemaId])
             .find(|note| note.key() == key)
     }
 }

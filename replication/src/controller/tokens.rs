@@ -1,6 +1,7 @@
 //! Delegation tokens (KIP-48): for a limited time, a token authenticates its bearer as its owner on
 //! all brokers.
 
+use lean::SortedSet;
 use wire::record::metadata::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
 use super::{Controller, Decision, ErrorKind, OperationContext, Rejection, STRING_LEN_MAX};
@@ -125,6 +126,19 @@ impl Controller {
         }
         let expires_ms = request.now_ms.saturating_add(hold_ms).min(token.max_ms);
         self.decide(vec![token.record(expires_ms)], Ok(expires_ms))
+    }
+
+    /// The records that remove the tokens which these principals own or have requested. A requester has
+    /// received the token's password, and could go on as its owner.
+    pub(super) fn remove_tokens_of(&self, principals: &SortedSet<String>) -> Vec<MetadataRecord> {
+        if principals.is_empty() {
+            return Vec::new();
+        }
+        let tokens = self.image.tokens().iter();
+        tokens
+            .filter(|it| principals.contains(&*it.owner) || principals.contains(&*it.requester))
+            .map(|it| RemoveDelegationTokenRecord { token_id: it.id.to_string() }.into())
+            .collect()
     }
 
     /// Removes up to `most` expired tokens. Returns how many were removed.

@@ -70,6 +70,12 @@ impl LevelRange {
 }
 
 impl Brokers {
+    /// Whether a registered broker has its schema registry on, so that `_schemas` is the nodes' own topic.
+    #[must_use]
+    pub fn have_registry(&self) -> bool {
+        self.iter().any(|it| it.features.contains_key(crate::features::SERVES_REGISTRY))
+    }
+
     /// The registration of `id`.
     #[must_use]
     pub fn get(&self, id: BrokerId) -> Option<&Arc<Broker>> {

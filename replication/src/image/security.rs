@@ -163,6 +163,12 @@ impl ScramCredentials {
         self.by_user.get(&(mechanism, user.into()))
     }
 
+    /// Whether the user has a credential for any mechanism.
+    #[must_use]
+    pub fn has_user(&self, user: &str) -> bool {
+        self.get(1, user).is_some() || self.get(2, user).is_some()
+    }
+
     /// All credentials, by mechanism and user.
     pub fn iter(&self) -> impl Iterator<Item = (i8, &Arc<str>, &Arc<ScramCredential>)> {
         self.by_user.iter().map(|((mechanism, user), credential)| (*mechanism, user, credential))

@@ -77,7 +77,8 @@ impl TokenSettings {
             Some(_) => {
                 let text = "has the expected issuer, audience and lifetime, so its key may be missing \
                             at sasl.oauthbearer.jwks.endpoint.url, or the broker cannot read that \
-                            URL. The broker's log has the reason";
+                            URL. Or its name belongs to a user with a password, a node or a super \
+                            user. The broker's log has the reason";
                 other(text.to_owned())
             }
             None => other(format!(

@@ -5,11 +5,11 @@ use super::{
     with_keytab, with_tickets,
 };
 use crate::secure::little_workload;
-use crate::support::broker::{binary, home};
+use crate::support::broker::{binary, free_port, home};
 use crate::support::java::Java;
-use crate::support::kdc::{FOREIGN_REALM, Kdc};
+use crate::support::kdc::{FOREIGN_REALM, Kdc, SERVICE};
 use crate::support::needs::is_left_to_slow_run;
-use crate::support::process;
+use crate::support::{eventually, process};
 
 #[test]
 fn kcat_reads_what_our_commands_write_with_a_keytab_or_a_ticket_cache() {
@@ -114,4 +114,29 @@ fn acls_apply_to_the_name_that_the_first_matching_rule_gives() {
     }
     run("alice", &["produce", "alice"]).expect_success();
     run("eve", &["produce", "alice"]).expect_failure();
+}
+
+#[test]
+fn the_brokers_of_another_cluster_are_no_super_users_at_a_listener_for_clients() {
+    let Some(kdc) = Kdc::start(&["kafka/elsewhere", "app/elsewhere"]) else { return };
+    let [outside, inside] = [(); 2].map(|()| free_port());
+    let listeners = |host: &str| format!("SASL_PLAINTEXT://{host}:{outside},IN://{host}:{inside}");
+    let own = jaas(SERVICE, &kdc.keytab(SERVICE));
+    let settings = [
+        AUTHORIZER,
+        "super.users=User:kafka",
+        &format!("listeners={}", listeners("127.0.0.1")),
+        &format!("advertised.listeners={}", listeners("localhost")),
+        "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,IN:SASL_PLAINTEXT",
+        "inter.broker.listener.name=IN",
+        &format!("listener.name.in.gssapi.sasl.jaas.config={own}"),
+    ];
+    let node = single_node(&kdc, &settings);
+    let list =
+        |user: &str| with_keytab(&kdc, user, &format!("localhost:{outside}"), &["topic", "list"]);
+    list(SERVICE).expect_success();
+    list("app/elsewhere").expect_success();
+    list("kafka/elsewhere").expect_failure();
+    let why = "no node has the host";
+    eventually(why, LIMIT, || node.log().contains(why).then_some(()));
 }

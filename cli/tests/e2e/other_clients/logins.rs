@@ -10,7 +10,7 @@ use crate::logins::run;
 use crate::support::broker;
 use crate::support::java::Java;
 use crate::support::needs::Need;
-use crate::tokens::Issuer;
+use crate::tokens::{ISSUER, Issuer};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -45,6 +45,7 @@ impl Guarded {
             ),
             &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
             "sasl.oauthbearer.expected.audience=odradek",
+            ISSUER,
             "delegation.token.secret.key=shared by all nodes",
         ]);
         let (_, port) = broker.address().rsplit_once(':').expect("an address");
@@ -66,7 +67,7 @@ impl Guarded {
 
     /// Runs a program that logs in by all mechanisms.
     fn visit(&self, mut command: Command) {
-        command.args([&self.address, &store("ca.pem"), &self.issuer.token("alice", 300)]);
+        command.args([&self.address, &store("ca.pem"), &self.issuer.token("tina", 300)]);
         let finished = process::run(command, b"", LIMIT);
         assert!(finished.status.success(), "{}\n{}", finished.err, self.broker.log());
     }

@@ -13,7 +13,7 @@ use crate::support::broker::{self, Broker, binary};
 use crate::support::client::LIMIT;
 use crate::support::needs::Need;
 use crate::support::{eventually, process};
-use crate::tokens::Issuer;
+use crate::tokens::{ISSUER, Issuer};
 
 const ON: &str = "odradek.registry.listener=127.0.0.1:0";
 const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -113,6 +113,7 @@ fn a_token_and_its_groups_count_while_it_is_valid() {
         "sasl.enabled.mechanisms=OAUTHBEARER",
         &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
         "sasl.oauthbearer.expected.audience=odradek",
+        ISSUER,
         "sasl.oauthbearer.clock.skew.seconds=0",
         "odradek.oauth.groups.claim=groups",
     ]);
@@ -155,6 +156,12 @@ fn a_token_and_its_groups_count_while_it_is_valid() {
     assert!(!as_alice("status").contains("ACLs for groups"));
     assert!(as_alice("acl remove Group:ops produce topic:t").contains("2 entries"));
     gets(&member, "/subjects/t-value/versions", 403);
+    // The registry remembers this login, but the name now belongs to a user with a password.
+    let mut command = Command::new(binary());
+    command.args(["user", "set", "bob", "--bootstrap-server", node.address()]);
+    command.arg("--command-config").arg(&properties);
+    process::run(command, b"a password of his own\n", LIMIT).expect_success();
+    gets(&member, "/subjects/t-value/versions", 401);
 }
 
 /// A node whose listener requires certificates, and a client that trusts it. Only Alice has rights.

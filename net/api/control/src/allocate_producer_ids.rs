@@ -1,7 +1,9 @@
 //! AllocateProducerIds (67), v0: a broker requests a block of producer ids from the active controller.
+//! In a tagged field, a broker reports the highest schema id instead.
 
 use engine::ids::BrokerId;
-use net_core::calls::metadata::AllocateProducerIds;
+use net_core::calls::Failure;
+use net_core::calls::metadata::{AllocateProducerIds, NoteSchemaId};
 use net_core::conn::read::Frame;
 use net_core::conn::reply::Reply;
 use wire::error_code::ErrorCode;
@@ -16,6 +18,14 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
     let throttle_time_ms = cx.throttle_ms();
+    if request.highest_schema_id > 0 {
+        let failure = cx.change(NoteSchemaId(request.highest_schema_id)).await.err();
+        return cx.reply(&AllocateProducerIdsResponse {
+            throttle_time_ms,
+            error_code: Failure::code_of(failure.as_ref()),
+            ..AllocateProducerIdsResponse::default()
+        });
+    }
     match cx.decide(AllocateProducerIds { broker, epoch }).await {
         Ok(block) => cx.reply(&AllocateProducerIdsResponse {
             throttle_time_ms,

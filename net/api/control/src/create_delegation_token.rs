@@ -2,19 +2,22 @@
 //! decides.
 
 use net_core::calls::Failure;
+use net_core::calls::login::Voucher;
 use net_core::conn::read::Frame;
-use net_core::conn::reply::Reply;
+use net_core::conn::reply::{Reply, RequestError};
 use replication::controller::tokens::CreateToken;
 use wire::error_code::ErrorCode;
 use wire::msg::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
+use wire::schema;
+use wire::writer::Writer;
 
 use super::tokens::{self, USER, principal};
 use super::{Cx, Operation, ResourceKind, forward};
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
-    let request: CreateDelegationTokenRequest<'_> = match cx.decode(&frame).await {
+    let mut request: CreateDelegationTokenRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
         Err(error) => return Reply::Close(error),
     };
@@ -35,8 +38,11 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if let Err(code) = check(cx, &request, &requester, &owner) {
         return reject(code);
     }
-    if let Some(reply) = forward::to_controller(cx, &frame).await {
-        return reply;
+    end_with_login(cx, &mut request);
+    match to_controller(cx, &request).await {
+        Ok(None) => {}
+        Ok(Some(response)) => return cx.pass_on(&response),
+        Err(error) => return Reply::Close(error),
     }
     let secret = match tokens::secret(cx) {
         Ok(secret) => secret,
@@ -58,6 +64,32 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         hmac: &hmac,
         ..empty_response(cx, &owner, &requester)
     })
+}
+
+/// An identity provider vouches for its user only until its token ends, and cannot revoke a delegation token.
+/// The limit goes into the request, so that every kind of controller applies it.
+fn end_with_login(cx: &Cx, request: &mut CreateDelegationTokenRequest<'_>) {
+    let identity = cx.conn.identity.borrow();
+    if let Some(Voucher::Provider { until_ms }) = identity.login.as_ref().map(|it| &it.voucher) {
+        // Zero would mean the longest lifetime.
+        let rest_ms = until_ms.saturating_sub(cx.core.rt.wall_ms()).max(1);
+        if !(1..=rest_ms).contains(&request.max_lifetime_ms) {
+            request.max_lifetime_ms = rest_ms;
+        }
+    }
+}
+
+/// The response of the controller on another node, or `None` if this node decides.
+async fn to_controller(
+    cx: &Cx,
+    request: &CreateDelegationTokenRequest<'_>,
+) -> Result<Option<Vec<u8>>, RequestError> {
+    if !forward::is_controller_remote(cx).await {
+        return Ok(None);
+    }
+    let mut writer = Writer::new();
+    schema::encode(request, &mut writer, cx.version)?;
+    forward::send(cx, &writer.into_bytes()).await
 }
 
 fn check(

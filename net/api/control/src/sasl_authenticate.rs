@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use config::logins::{Mechanism, MechanismKind};
 use net_core::calls::connections::Principal;
-use net_core::calls::login::{Exchange, Session};
+use net_core::calls::login::{Exchange, Session, Voucher};
 use net_core::conn::read::Frame;
 use net_core::conn::reply::{Reply, RequestError};
 use net_core::core::audit::{Actor, Line, Resource};
@@ -40,8 +40,7 @@ struct Authenticated {
     mechanism: Mechanism,
     /// The remaining lifetime of the client's credential; `None` if that does not expire.
     rest: Option<Duration>,
-    /// Whether the client authenticated with a delegation token.
-    by_token: bool,
+    voucher: Voucher,
 }
 
 /// A failed login, for the log.
@@ -83,7 +82,7 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
             if cx.audit().is_on() {
                 let listener = audited_listener(cx, known.mechanism.kind.name())
                     .value("reauthentication", &is_again)
-                    .value("delegation_token", &known.by_token);
+                    .value("delegation_token", &known.is_by_token());
                 cx.audit().login(&Line::login(cx.actor(), listener, None));
             }
             Ok((message, lifetime_ms))
@@ -134,7 +133,7 @@ fn out_of_turn(cx: &Cx) -> Reply {
 /// Marks the connection as authenticated. Returns the session lifetime in milliseconds, or 0 if it
 /// is unlimited.
 fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
-    let Authenticated { user, groups, mechanism, rest, by_token } = known;
+    let Authenticated { user, groups, mechanism, rest, voucher } = known;
     let mut identity = cx.conn.identity.borrow_mut();
     let principal = Principal::user(user);
     let login = identity.login.as_ref().expect("a login is in progress");
@@ -155,8 +154,9 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     let now = cx.core.rt.now();
     let ends = lifetime.map(|lifetime| now + lifetime);
     let login = identity.login.as_mut().expect("a login is in progress");
-    let (mechanism, by_token) = (mechanism.kind, *by_token);
+    let (mechanism, by_token) = (mechanism.kind, known.is_by_token());
     login.session = Some(Session { mechanism, since: now, ends, by_token });
+    (login.voucher, login.withdrawal) = (voucher.clone(), None);
     login.is_bare = false;
     login.shared_groups = shared.map(|it| it as _);
     identity.principal = principal;
@@ -231,7 +231,12 @@ fn audited_listener(cx: &Cx, mechanism: &str) -> Resource {
 impl Authenticated {
     /// A user without groups.
     fn new(user: String, mechanism: Mechanism, rest: Option<Duration>) -> Self {
-        Self { user, groups: Groups::default(), mechanism, rest, by_token: false }
+        Self { user, groups: Groups::default(), mechanism, rest, voucher: Voucher::Settings }
+    }
+
+    /// Whether the client authenticated with a delegation token.
+    fn is_by_token(&self) -> bool {
+        matches!(self.voucher, Voucher::DelegationToken { .. })
     }
 }
 

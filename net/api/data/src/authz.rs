@@ -5,11 +5,14 @@
 //! rest of the request is served.
 
 use config::logins::MechanismKind;
+use engine::ids::TopicId;
 use net_core::calls::acls::OwnLog;
+use net_core::conn::withdrawal;
 use net_core::core::authorizer::{Authorizer, Requester};
 pub use net_core::core::authorizer::{CLUSTER, Operation, ResourceKind};
 use net_core::error_codes::Failure;
 use replication::image::{Acls, ConfigResource, ResourceKind as ConfigKind};
+use replication::names::SCHEMAS;
 use wire::error_code::ErrorCode;
 
 use super::Cx;
@@ -88,8 +91,49 @@ impl Cx {
         authorizer.remembering(last, (operation, kind, name), |named| {
             self.evaluate(|acls, requester| {
                 let groups = authorizer.named_groups(named, acls, requester.groups);
-                authorizer.allows(acls, Requester { groups, ..requester }, operation, kind, name)
+                let requester = Requester { groups, ..requester };
+                let allows = |(operation, kind, name): (Operation, ResourceKind, &str)| {
+                    authorizer.allows(acls, requester, operation, kind, name)
+                };
+                allows((operation, kind, name))
+                    && (!self.is_only_for_nodes(operation, kind, name)
+                        || allows((Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)))
             })
+        })
+    }
+
+    /// Whether this would change the registry's topic, and so get around the ACLs of every subject.
+    fn is_only_for_nodes(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+        use Operation::{Alter, AlterConfigs, Delete, Write};
+        kind == ResourceKind::Topic
+            && matches!(operation, Write | Delete | Alter | AlterConfigs)
+            && self.is_registrys_topic(name)
+    }
+
+    /// Whether this is `_schemas`, and no other registry than the brokers' may write it.
+    #[inline]
+    pub(crate) fn is_registrys_topic(&self, name: &str) -> bool {
+        name == SCHEMAS && self.core.with_image(|image| image.brokers().have_registry())
+    }
+
+    /// Whether records may leave now, for a request that was authorized in this [`Authorizer::generation`]. Every
+    /// response with records asks this last, because a long poll can outlast an ACL or the session.
+    /// `is_permitted` checks the ACLs again, which is needed only after a change.
+    #[inline]
+    pub(crate) fn may_still_read(&self, since: u64, is_permitted: impl FnOnce() -> bool) -> bool {
+        let ends = self.conn.identity.borrow().login.as_ref().and_then(|it| it.session?.ends);
+        ends.is_none_or(|ends| self.core.rt.now() < ends)
+            && (self.core.authorizer.generation() == since
+                || withdrawal::of(&self.core, &self.conn).is_none() && is_permitted())
+    }
+
+    /// Whether the principal may read each of these topics. A denial is logged by the client's next request.
+    #[cold]
+    pub(crate) fn may_read_all(&self, topics: &mut dyn Iterator<Item = TopicId>) -> bool {
+        let (image, mut last) = (self.image(), None);
+        topics.filter(|id| last.replace(*id) != Some(*id)).all(|id| {
+            let topic = image.topics().get(id);
+            topic.is_some_and(|it| self.may(Operation::Read, ResourceKind::Topic, &it.name))
         })
     }
 

@@ -150,6 +150,10 @@ impl Cx {
         admitted.map_err(|barred| match barred {
             BarReason::Unauthenticated => self.unauthenticated(),
             BarReason::Expired => RequestError::Expired,
+            BarReason::Withdrawn(why) => {
+                let user = self.conn.identity.borrow().principal.name.clone();
+                RequestError::Withdrawn { user, why }
+            }
         })
     }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 use coordinator::share_partition::AcquireLimits;
 use futures_util::future::select;
 use lean::SortedSet;
+use net_broker::share;
 use net_core::calls::Failure;
 use net_core::calls::share_partitions::{ShareLimits, ShareSession, ShareStep};
 use net_core::conn::read::Frame;
@@ -27,6 +28,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::share_fetch::ShareFetchRequest;
 
 use super::Cx;
+use super::authz::{Operation, ResourceKind};
 use super::share_plan::{Plan, key_of};
 use super::share_sessions::{self as sessions, CLOSES, OPENS};
 
@@ -37,6 +39,8 @@ struct Fetch {
     limits: ShareLimits,
     max_wait: Duration,
     closes: bool,
+    /// The authorizer's generation in which the request was authorized.
+    authorized: u64,
 }
 
 pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
@@ -56,12 +60,19 @@ pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         }
     };
     let pinned = fetch.poll(cx).await;
+    let has_records = fetch.plan.slots.values().any(|it| !it.outcome.acquired.is_empty());
+    // The rights may have ended while the acquisition was being stored.
+    let is_withheld = has_records && !fetch.may_read(cx);
     let Fetch { mut session, mut plan, closes, .. } = fetch;
     let lock_timeout_ms = sessions::lock_timeout_ms(cx, &mut session);
     if !closes {
-        // Only a closed connection takes the acquired records back, and its response then has none.
+        // Only the end of the share session takes the acquired records back, and the response then has none.
         let unsent = plan.slots.iter_mut();
         let unsent = unsent.map(|(key, slot)| (*key, std::mem::take(&mut slot.outcome.acquired)));
+        if is_withheld {
+            Box::pin(share::end_session(&cx.core.share, session, unsent.collect())).await;
+            return response::rejection(cx, &Failure::bare(ErrorCode::SHARE_SESSION_NOT_FOUND));
+        }
         sessions::put_back(cx, session, unsent).await;
     }
     response::build(cx, &mut plan, lock_timeout_ms, pinned)
@@ -106,7 +117,19 @@ fn prepare(cx: &Cx, request: &ShareFetchRequest<'_>) -> Result<Fetch, Failure> {
         }
     }
     plan.authorize(cx);
-    Ok(Fetch { session, plan, limits, max_wait: max_wait(request), closes: epoch == CLOSES })
+    let (closes, authorized) = (epoch == CLOSES, cx.core.authorizer.generation());
+    Ok(Fetch { session, plan, limits, max_wait: max_wait(request), closes, authorized })
+}
+
+impl Fetch {
+    /// Whether the client may still get records of the group and of its topics.
+    fn may_read(&self, cx: &Cx) -> bool {
+        cx.may_still_read(self.authorized, || {
+            let fetched = self.plan.slots.iter().filter(|(_, slot)| slot.fetches());
+            cx.may(Operation::Read, ResourceKind::Group, &self.session.member.group)
+                && cx.may_read_all(&mut fetched.map(|(key, _)| key.topic))
+        })
+    }
 }
 
 /// Adds the request's partitions to the session, and removes the forgotten ones.

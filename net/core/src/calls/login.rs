@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::logins::{Mechanism, MechanismKind};
 use engine::rt::Instant;
+use replication::image::ScramCredential;
 use security::kerberos::AcceptedClient;
 use security::scram::Challenge;
 use wire::api_key::ApiKey;
@@ -17,6 +18,10 @@ pub struct Login {
     pub exchange: Exchange,
     /// The session from the last successful authentication.
     pub session: Option<Session>,
+    /// Who has vouched for the session's user.
+    pub voucher: Voucher,
+    /// Set if the session has ended early. The connection is then about to be closed.
+    pub withdrawal: Option<Withdrawal>,
     /// The client sends raw SASL messages without a request header, as after SaslHandshake v0.
     pub is_bare: bool,
     /// Keeps a long list of the session's groups charged to its budget until the login is dropped. Nothing reads it,
@@ -39,6 +44,7 @@ pub enum Exchange {
         user: String,
         challenge: Box<Challenge>,
         token: Option<Box<TokenDelegation>>,
+        voucher: Voucher,
     },
     /// The client's Kerberos ticket is valid, and it must prove that it knows the session key. The library's
     /// state cannot be cloned, and only the connection locks it. `deadline` ends the session.
@@ -61,6 +67,33 @@ pub struct TokenDelegation {
     pub expires_ms: i64,
 }
 
+/// What a session rests on. The session ends when that no longer holds.
+#[derive(Clone, Debug, Default)]
+pub enum Voucher {
+    /// The node's own files, as with PLAIN and Kerberos. The metadata cannot withdraw such a login.
+    #[default]
+    Settings,
+    /// A password in the metadata, with the number of its mechanism.
+    Scram { mechanism: i8, stored: Arc<ScramCredential> },
+    /// A delegation token, with the expiry that the client was given, in Unix milliseconds.
+    DelegationToken { id: Arc<str>, expires_ms: i64 },
+    /// An identity provider, until this time in Unix milliseconds.
+    Provider { until_ms: i64 },
+}
+
+/// Why a session has ended before its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Withdrawal {
+    #[error("its user was removed")]
+    UserRemoved,
+    #[error("its password was changed")]
+    PasswordChanged,
+    #[error("its delegation token was expired or removed")]
+    TokenEnded,
+    #[error("the name in its OAuth token now belongs to a user with a password")]
+    NameTaken,
+}
+
 /// A login that succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct Session {
@@ -79,6 +112,8 @@ pub enum BarReason {
     Unauthenticated,
     /// The client's session has expired.
     Expired,
+    /// The client's credential no longer holds.
+    Withdrawn(Withdrawal),
 }
 
 impl Login {
@@ -89,7 +124,7 @@ impl Login {
         }
         match self.session {
             Some(session) if session.ends.is_some_and(|ends| now >= ends) => {
-                Err(BarReason::Expired)
+                Err(self.withdrawal.map_or(BarReason::Expired, BarReason::Withdrawn))
             }
             Some(_) => Ok(()),
             None if api == ApiKey::ApiVersions => Ok(()),

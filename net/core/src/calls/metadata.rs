@@ -232,6 +232,9 @@ pub struct UnregisterBroker {
 /// A controller to unregister.
 pub struct UnregisterController(pub BrokerId);
 
+/// Reports the highest id that the schema registry has issued.
+pub struct NoteSchemaId(pub i32);
+
 /// Requests a block of producer ids for a broker.
 pub struct AllocateProducerIds {
     pub broker: BrokerId,

@@ -75,8 +75,8 @@ use self::logs::{
 };
 use self::metadata::{
     AllocateProducerIds, AlterMirror, CreateMissing, DeleteTopics, DescribeQuorum, ElectLeaders,
-    ForwardRequest, ListReassignments, ReportMirror, RestoreMetadata, UnregisterBroker,
-    UnregisterController,
+    ForwardRequest, ListReassignments, NoteSchemaId, ReportMirror, RestoreMetadata,
+    UnregisterBroker, UnregisterController,
 };
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
@@ -206,6 +206,7 @@ macro_rules! every_call {
                 AlterPartition -> metadata::IsrsAltered;
                 AssignDirectories -> metadata::DirectoriesAssigned;
                 AllocateProducerIds -> metadata::ProducerIds;
+                NoteSchemaId -> metadata::ControllerResult<()>;
                 RestoreMetadata -> metadata::MetadataRestored;
                 AlterMirror -> metadata::MirrorAltered;
                 ReportMirror -> metadata::MirrorReported;

@@ -33,6 +33,7 @@ mod sweep;
 pub mod traffic;
 pub mod turn;
 pub mod watch;
+pub mod withdrawal;
 mod write;
 pub mod writers;
 
@@ -216,6 +217,8 @@ pub fn adopt<S: Service>(service: &Rc<S>, core_move: ConnectionCoreMove) {
     let entry = core.watches.borrow_mut().insert(Rc::clone(&conn.watch));
     let open = core.open.borrow_mut().insert(Rc::downgrade(&conn));
     core.metrics.connections.inc();
+    // A connection that was between two cores has missed the search of both.
+    withdrawal::end_if_withdrawn(core, &conn);
     let task = serve(
         Rc::clone(service),
         conn,

@@ -49,6 +49,9 @@ pub enum RequestError {
         "did not log in again before its login ended (connections.max.reauth.ms, or its token); newer clients do"
     )]
     Expired,
+    /// The client's session has ended with its credential.
+    #[error("was logged in as {user:?}, but {why}; it must log in again")]
+    Withdrawn { user: String, why: crate::calls::login::Withdrawal },
     /// The client chose a SASL mechanism that the listener does not offer.
     #[error("requested SASL mechanism {requested:?}; this listener offers {offered}{}", if .requested == "GSSAPI" { KERBEROS } else { "" })]
     UnknownMechanism { requested: String, offered: String },

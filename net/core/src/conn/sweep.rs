@@ -2,26 +2,33 @@
 
 use std::rc::{Rc, Weak};
 
-use super::ConnCore;
+use futures_util::future::join;
+
 use super::budget::{Budget, BudgetSet};
 use super::watch::{TICK, Timeouts};
+use super::{ConnCore, withdrawal};
 use crate::core::budgets::{BudgetId, largest_users};
 
-/// Checks the timeouts of all connections of the core once per tick, forever.
+/// Closes the connections of the core that time out or lose their credentials, forever.
 pub async fn sweep(core: Rc<ConnCore>) {
+    join(check_timeouts(&core), withdrawal::follow_credentials(&core)).await;
+}
+
+/// Checks the timeouts of all connections once per tick.
+async fn check_timeouts(core: &ConnCore) {
     let timeouts = Timeouts::new(&core.node.config);
     for ticks in 1..u64::MAX {
         core.rt.sleep(TICK).await;
         let wanted = core.memory.budgets().filter(|budget| budget.is_wanted());
         let wanted = wanted.fold(BudgetSet::NONE, |set, budget| set.with(budget.id()));
-        report(&core);
+        report(core);
         core.node.resources.busyness.measure(core.id(), &core.rt);
         // Killing a connection only wakes its task, so the list does not change during the loop.
         for (_, watch) in core.watches.borrow().iter() {
             watch.tick(timeouts, wanted);
         }
         if ticks.is_multiple_of(IDLE_CHECK_TICKS) {
-            end_idle_fetch_watches(&core);
+            end_idle_fetch_watches(core);
         }
     }
 }

@@ -188,6 +188,11 @@ impl Watch {
         }
     }
 
+    /// Whether a request runs, or its response is being sent.
+    pub(super) fn is_busy(&self) -> bool {
+        self.requests_in_flight.get() > 0
+    }
+
     /// Records that the connection holds memory which it does not need while it is idle.
     pub(crate) fn note_spare_memory(&self) {
         self.has_spare_memory.set(true);

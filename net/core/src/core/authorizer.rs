@@ -60,8 +60,10 @@ pub const CLUSTER: &str = "kafka-cluster";
 pub struct Authorizer {
     /// `None` if no authorizer is configured, so that everything is allowed.
     rules: Option<Rules>,
-    /// Incremented whenever the ACLs change.
+    /// See [`Self::generation`].
     generation: Cell<u64>,
+    /// See [`Self::credential_changes`].
+    credential_changes: Cell<u64>,
     /// Whether this core knows that the node has loaded the ACLs. Core 0 knows it first.
     is_loaded: Cell<bool>,
     /// On core 0 until the ACLs are loaded: the metadata in the node's log at startup, committed or
@@ -111,11 +113,7 @@ impl Authorizer {
     /// The authorizer for these settings.
     pub fn new(settings: &Settings) -> Self {
         let rules = (!settings.authorizer_class_name.is_empty()).then(|| Rules {
-            super_users: settings
-                .super_users
-                .split(';')
-                .filter_map(|user| user.trim().strip_prefix("User:").map(Principal::user))
-                .collect(),
+            super_users: super_users(settings).map(Principal::user).collect(),
             open: settings.allow_everyone_if_no_acl_found,
         });
         Self { rules, ..Self::default() }
@@ -171,11 +169,27 @@ impl Authorizer {
         self.rules.as_ref().is_none_or(|rules| rules.super_users.contains(principal))
     }
 
-    /// Invalidates cached permissions if the new image has different ACLs.
+    /// Invalidates cached permissions if the new image may give anybody other rights.
     pub fn published(&self, old: &Image, new: &Image) {
-        if !std::ptr::eq(old.acls(), new.acls()) {
+        let has_other_credentials =
+            !std::ptr::eq(old.scram(), new.scram()) || !std::ptr::eq(old.tokens(), new.tokens());
+        self.credential_changes.update(|it| it + u64::from(has_other_credentials));
+        let has_switched_registry = !std::ptr::eq(old.brokers(), new.brokers())
+            && old.brokers().have_registry() != new.brokers().have_registry();
+        if has_other_credentials || has_switched_registry || !std::ptr::eq(old.acls(), new.acls()) {
             self.generation.set(self.generation.get() + 1);
         }
+    }
+
+    /// Grows whenever something that was allowed may no longer be.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.generation.get()
+    }
+
+    /// Grows whenever a SCRAM user or a delegation token changes.
+    pub(crate) fn credential_changes(&self) -> u64 {
+        self.credential_changes.get()
     }
 
     /// Calls `decide`, unless `last` already caches this permission and the ACLs have not changed since.
@@ -253,6 +267,11 @@ impl Authorizer {
     }
 }
 
+/// The names in `super.users`.
+pub(super) fn super_users(settings: &Settings) -> impl Iterator<Item = &str> {
+    settings.super_users.split(';').filter_map(|user| user.trim().strip_prefix("User:"))
+}
+
 fn access<'a>(
     requester: Requester<'a>,
     operation: Operation,
@@ -296,5 +315,22 @@ mod tests {
         assert!(allows(write, false), "the ACLs are the same");
         authorizer.published(&image, &Image::default());
         assert!(!allows(write, false));
+    }
+
+    #[test]
+    fn only_users_and_tokens_count_as_changes_of_credentials() {
+        use wire::record::metadata::{MetadataRecord, TopicRecord, UserScramCredentialRecord};
+
+        let (authorizer, mut image) = (Authorizer::default(), Image::default());
+        let mut changes_after = |record: MetadataRecord| {
+            let before = image.clone();
+            image.replay(&record).expect("a valid record");
+            authorizer.published(&before, &image);
+            authorizer.credential_changes()
+        };
+        let topic = TopicRecord { name: "t".to_owned(), topic_id: wire::primitives::Uuid([7; 16]) };
+        assert_eq!(changes_after(topic.into()), 0);
+        let user = UserScramCredentialRecord { mechanism: 1, ..Default::default() };
+        assert_eq!(changes_after(user.into()), 1);
     }
 }

@@ -20,6 +20,7 @@ pub mod kerberos;
 pub mod log_limit;
 pub mod metrics;
 pub mod mirror_logins;
+pub mod names;
 pub mod node;
 mod own_principal;
 pub(crate) mod own_tickets;

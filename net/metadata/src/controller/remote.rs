@@ -18,8 +18,8 @@ use net_core::calls::Call;
 use net_core::calls::metadata::{
     AllocateProducerIds, AlterMirror, BrokerRegistered, DeleteTopics, DirectoriesAssigned,
     ElectLeaders, ForwardRequest, ForwardedResponse, HeartbeatAccepted, IsrsAltered,
-    MetadataRestored, MirrorReported, ProducerIds, ProposeError, ReportMirror, RestoreMetadata,
-    TopicsCreated, UnregisterBroker, UnregisterController,
+    MetadataRestored, MirrorReported, NoteSchemaId, ProducerIds, ProposeError, ReportMirror,
+    RestoreMetadata, TopicsCreated, UnregisterBroker, UnregisterController,
 };
 use net_core::core::{Core, Serve};
 use net_core::error_codes::rejection_of;
@@ -348,14 +348,31 @@ impl RemoteCall for AssignDirectories {
 
 impl RemoteCall for AllocateProducerIds {
     async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
-        let request =
-            AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
+        let request = AllocateProducerIdsRequest {
+            broker_id: call.broker.0,
+            broker_epoch: call.epoch,
+            highest_schema_id: 0,
+        };
         let read = |frame: &PeerResponse| {
             let response = frame.read::<AllocateProducerIdsResponse>()?;
             let first = ProducerId(response.producer_id_start);
             Ok((response.error_code, ProducerIdBlock { first, len: response.producer_id_len }))
         };
         exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+impl RemoteCall for NoteSchemaId {
+    async fn send_request(core: &Rc<ControllerCore>, call: &Self) -> Result<(), ProposeError> {
+        let request = AllocateProducerIdsRequest {
+            broker_id: core.node.id.0,
+            broker_epoch: core.image().brokers().get(core.node.id).map_or(-1, |it| it.epoch),
+            highest_schema_id: call.0,
+        };
+        let read = |frame: &PeerResponse| {
+            Ok((frame.read::<AllocateProducerIdsResponse>()?.error_code, ()))
+        };
+        exchange(core, &core.peers.forwarded, SHORT, &request, read).await
     }
 }
 

@@ -130,6 +130,8 @@ decided! { propose_only:
     AllocateProducerIds => ProducerIds = |controller, _turn, request| {
         controller.allocate_producer_ids(request.broker, request.epoch)
     };
+    net_core::calls::metadata::NoteSchemaId => Result<(), ProposeError> =
+        |controller, _turn, request| controller.note_schema_id(request.0);
     ReportMirror => MirrorReported = |controller, turn, request| {
         controller.report_mirror(turn, &request.into_report()).map(|outcome| outcome.map(rejected_topics))
     };

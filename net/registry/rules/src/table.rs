@@ -132,6 +132,16 @@ impl Table {
         self.state.skip_ids(count);
     }
 
+    /// Gives out no id up to this one, which is known to have been issued.
+    pub fn reserve_up_to(&mut self, id: i32) {
+        self.state.reserve_up_to(id);
+    }
+
+    /// The highest id that a record of the log names, or 0.
+    pub fn highest_logged_id(&self) -> i32 {
+        self.state.highest_logged_id()
+    }
+
     /// The record that reserves the ids which the log has lost, if any. Every write includes it.
     pub fn reservation(&self) -> Option<Record> {
         self.state.has_lost_ids().then(|| {

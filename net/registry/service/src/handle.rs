@@ -79,6 +79,8 @@ pub(super) struct State {
     pub(super) position: Position,
     /// The record of the highest id, if the topic lacks that id up to `position`.
     pub(super) reservation: Option<Record>,
+    /// The highest id in the topic up to `position`.
+    pub(super) highest_id: i32,
     /// Why the topic cannot be followed, once that has lasted.
     pub(super) failure: Option<String>,
     pub(super) loss: Loss,

@@ -1,5 +1,6 @@
 //! The registry's task on core 0. It serves the requests that have to wait for the leader of `_schemas`.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ pub(super) struct Shell {
     pub(super) following: Following,
     /// Held during a write. Two writes of one node would only make each other fail.
     pub(super) writing: FifoLock,
+    /// The last schema id that this node has reported, and the epoch of the controller that accepted it.
+    pub(super) reported: Cell<(i32, i32)>,
     count_denial: CountDenial,
 }
 
@@ -50,6 +53,7 @@ pub fn open(
         registry: registry.clone(),
         following: Following::default(),
         writing: FifoLock::default(),
+        reported: Cell::default(),
         count_denial,
     };
     Box::pin(async move {

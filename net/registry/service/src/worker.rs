@@ -12,6 +12,7 @@ use net_broker::coordinator::records::each_record;
 use net_core::core::authorizer::{Authorizer, CLUSTER, Operation, Requester, ResourceKind};
 use net_core::core::node::Node;
 use registry_rules::{AllowedRecords, Permissions, Resource, Step, TOPIC, Table};
+use replication::controller::schema_ids::highest_schema_id;
 use replication::image::Image;
 use rustix::process::getpid;
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
@@ -108,6 +109,10 @@ impl Worker {
             caller: &call.caller,
             first_denial: OnceCell::new(),
         };
+        if is_current {
+            // The metadata learns of an id after the log, so it has a higher one only if the log has lost records.
+            self.table.reserve_up_to(highest_schema_id(&rights.image));
+        }
         let step = self.table.handle(&call.request, &rights, is_current);
         if matches!(&step, Step::Respond(response) if response.status == 403)
             && let Some(denial) = rights.first_denial.into_inner()
@@ -203,6 +208,7 @@ impl Worker {
             state.loss = Loss { schemas, is_total: schemas > 0 && counts.schemas == 0 };
         }
         state.reservation = self.table.reservation();
+        state.highest_id = self.table.highest_logged_id();
         state.metrics.subjects.set(counts.subjects as i64);
         state.metrics.schemas.set(counts.schemas as i64);
         state.metrics.unreadable_records.set(counts.unreadable as i64);

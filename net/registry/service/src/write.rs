@@ -13,9 +13,12 @@ use net_broker::broker::read::LeaderReader;
 use net_broker::coordinator::records::each_record;
 use net_broker::coordinator::topic;
 use net_core::calls::Failure;
+use net_core::calls::metadata::NoteSchemaId;
 use net_core::calls::read::{CommittedRead, ReadBatches};
 use net_core::peer::PeerError;
+use net_metadata::controller::link::ControllerLink;
 use registry_rules::{Record, Response, Step, TOPIC};
+use replication::controller::schema_ids::highest_schema_id;
 use wire::client::ClientError;
 use wire::error_code::ErrorCode;
 use wire::msg::append_schemas::{AppendSchemasRequest, AppendSchemasResponse};
@@ -51,7 +54,7 @@ impl Shell {
         deadline: Instant,
     ) -> Result<Response, Response> {
         let turn = self.until(deadline, Box::pin(self.writing.lock())).await;
-        let _turn = turn.ok_or_else(|| self.timed_out("Earlier writes have not ended", None))?;
+        let turn = turn.ok_or_else(|| self.timed_out("Earlier writes have not ended", None))?;
         let mut why = None;
         let written = self.until(deadline, Box::pin(self.commit(call, decision, &mut why))).await;
         let response =
@@ -65,11 +68,33 @@ impl Shell {
         }
         // Known ids are served without a catch-up, but this client should not find what it has deleted.
         drop(self.until(now + APPLY_TIMEOUT, Box::pin(self.catch_up())).await);
+        drop(turn);
+        // Without a controller the schemas stay writable, and `reserve_lost_ids` repeats the report.
+        self.until(self.core.rt.now() + REPORT_TIMEOUT, Box::pin(self.report_highest_id())).await;
         Ok(response)
     }
 
+    /// Has the metadata remember the highest id, before a client can put it into records.
+    async fn report_highest_id(&self) {
+        let id = self.registry.state().highest_id;
+        let (known, epoch) =
+            self.core.with_image(|image| (highest_schema_id(image), image.provenance().epoch));
+        // A controller of Kafka or of an older release accepts the report and notes nothing.
+        if id <= known || self.reported.get() == (id, epoch) {
+            return;
+        }
+        let core = Rc::clone(&self.core);
+        // A request to the controller must not be dropped half way.
+        let sent =
+            async move { ControllerLink::of(&core.controller).forward(NoteSchemaId(id)).await };
+        if matches!(self.core.rt.spawn("report a schema id", sent).await, Ok(Ok(()))) {
+            self.reported.set((id, epoch));
+        }
+    }
+
     /// Writes the highest id back whenever the topic has lost it, so that it outlasts this process. It does
-    /// not create the topic, which would be in the way of a restore.
+    /// not create the topic, which would be in the way of a restore. It also reports the ids that no write
+    /// has reported, such as those of another registry or of a mirror.
     pub(super) async fn reserve_lost_ids(&self) {
         while self.core.node.config.has_registry() {
             self.core.rt.sleep(RESERVATION_CHECK).await;
@@ -83,6 +108,7 @@ impl Shell {
                 // After a failure the reservation is still due.
                 drop(Box::pin(self.attempt(position, &[record], 0)).await);
             }
+            Box::pin(self.report_highest_id()).await;
         }
     }
 
@@ -258,6 +284,7 @@ fn outcome(leader: BrokerId, sent: Result<(), Failure>) -> Result<Attempt, Strin
 /// The time to catch up and decide again. It grows with each conflict, because a decision may be slow.
 const KEEP_TURN_MS: i32 = 200;
 const RESERVATION_CHECK: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ pub struct Acceptor {
 pub struct AcceptedClient {
     /// The name that the rules give to the client's principal.
     pub user: String,
+    /// See [`NameRules::dropped_host`].
+    pub dropped_host: Option<String>,
     context: Context,
     /// Our offer, while the client checks our proof.
     unsent_offer: Option<Vec<u8>>,
@@ -121,15 +123,17 @@ impl Acceptor {
         let (mut context, principal, proof) = accepted.map_err(invalid)??;
         let stored = stored_rules.map(|it| self.stored.compiled(it)).transpose();
         let user = stored.and_then(|stored| {
-            stored.as_deref().unwrap_or(&self.rules).apply(&principal, &self.default_realm)
+            let (rules, realm) = (stored.as_deref().unwrap_or(&self.rules), &self.default_realm);
+            let host = rules.dropped_host(&principal, realm).map(str::to_owned);
+            Ok((rules.apply(&principal, realm)?, host))
         });
         let origin = stored_rules.map_or("", |_| STORED);
-        let user =
+        let (user, dropped_host) =
             user.map_err(|why| Rejection { principal, why: why + origin, is_retriable: false })?;
         let offer = context.sign(&NO_PROTECTION).map_err(invalid)?;
         let (response, unsent_offer) =
             if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
-        Ok((AcceptedClient { user, context, unsent_offer }, response))
+        Ok((AcceptedClient { user, dropped_host, context, unsent_offer }, response))
     }
 
     /// Tries the principal's keys of all versions, because a keytab that was made by hand often has the

@@ -73,6 +73,18 @@ impl NameRules {
         name.map_err(|why| format!("{KEY} gives {} no user name: {why}", principal.escape_debug()))
     }
 
+    /// The principal's host, if it is the rule `DEFAULT` that gives the name, and so drops the host.
+    #[must_use]
+    pub fn dropped_host<'a>(&self, principal: &'a str, default_realm: &str) -> Option<&'a str> {
+        let (name, realm) = principal.split_once('@')?;
+        let (service, host) = name.split_once('/')?;
+        let first = self.0.iter().find(|rule| match rule {
+            Rule::Default => realm == default_realm,
+            Rule::Rewrite(rule) => rule.apply(realm, &[service, host]) != Ok(None),
+        });
+        matches!(first, Some(Rule::Default)).then_some(host)
+    }
+
     fn name_of(&self, principal: &str, default_realm: &str) -> Result<String, String> {
         // As in Kafka, a name without a realm needs no rule.
         let Some((name, realm)) = principal.split_once('@') else {
@@ -242,6 +254,13 @@ mod tests {
             let error = read(rules).expect(rules).apply(principal, "SHOP").expect_err(why);
             assert!([KEY, principal, why].iter().all(|it| error.contains(it)), "{error}");
         }
+    }
+
+    #[test]
+    fn only_the_default_rule_drops_a_host_unasked() {
+        let rules = read("RULE:[2:$1@$2](kafka@tools)s/@.*//,DEFAULT").expect("valid");
+        let hosts = ["kafka/far@SHOP", "kafka/tools@SHOP", "kafka@SHOP", "kafka/far@FAR"];
+        assert_eq!(hosts.map(|it| rules.dropped_host(it, "SHOP")), [Some("far"), None, None, None]);
     }
 
     #[test]

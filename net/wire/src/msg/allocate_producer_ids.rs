@@ -8,6 +8,9 @@ wire! {
         broker_id: i32,
         /// The broker epoch from the broker's registration.
         broker_epoch: i64 = -1,
+        /// Odradek's own: if it is positive, the broker needs no block, and reports the highest id that its
+        /// schema registry has issued. A controller that skips the field only wastes a block.
+        highest_schema_id: i32 [0.., tag 1000, ignorable],
     }
 
     /// The allocated block of producer ids.

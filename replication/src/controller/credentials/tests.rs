@@ -81,3 +81,30 @@ fn credentials_need_their_metadata_version() {
         assert_eq!(alter(&mut world, vec![set("carol", 1, 4096)]), [("carol".to_owned(), error)]);
     }
 }
+
+#[test]
+fn delegation_tokens_go_with_the_last_credential_of_their_owner_or_requester() {
+    let mut world = World::new(1);
+    alter(&mut world, vec![set("bob", 1, 4096), set("bob", 2, 4096)]);
+    for (owner, requester) in [("bob", "boss"), ("anna", "bob"), ("anna", "anna")] {
+        let [owner, requester] = [owner, requester].map(|it| format!("User:{it}"));
+        let renewers = vec!["User:bob".to_owned()];
+        let request = crate::controller::tokens::CreateToken {
+            owner,
+            requester,
+            renewers,
+            now_ms: 0,
+            hold_ms: 9,
+            max_ms: 9,
+        };
+        assert!(world.turn(|it, turn| it.create_token(turn, &request)).outcome.is_ok());
+    }
+    let mut tokens_after = |changes| {
+        alter(&mut world, changes);
+        world.controller.image().tokens().iter().count()
+    };
+    assert_eq!(tokens_after(vec![remove("bob", 1)]), 3);
+    assert_eq!(tokens_after(vec![remove("bob", 2), set("bob", 1, 4096)]), 3);
+    assert_eq!(tokens_after(vec![remove("bob", 1), remove("bob", 2)]), 3, "it is rejected");
+    assert_eq!(tokens_after(vec![remove("bob", 1)]), 1);
+}

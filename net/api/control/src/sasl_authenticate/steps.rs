@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::logins::{Logins, Mechanism, MechanismKind};
 use engine::rt::Instant;
-use net_core::calls::login::{Exchange, TokenDelegation};
+use net_core::calls::login::{Exchange, TokenDelegation, Voucher};
 use net_core::core::deadlines::millis;
 use security::kerberos::AcceptedClient;
 use security::oauth::{BearerMessage, OAuthError};
@@ -32,20 +32,21 @@ pub(super) async fn step(
             MechanismKind::Gssapi => ticket(cx, mechanism, message).await,
             _ => plain(logins, mechanism, message),
         },
-        Exchange::Challenged { mechanism, user, challenge, token } => {
+        Exchange::Challenged { mechanism, user, challenge, token, voucher } => {
             let failed = |error: ScramError| Failed::new(user.clone(), mechanism, &error);
             let message = challenge.respond(message).map_err(failed)?;
             let known = match token {
                 None => Authenticated::new(user, mechanism, None),
                 Some(token) => {
                     let rest = rest(token.expires_ms, cx.core.rt.wall_ms());
-                    Authenticated {
-                        by_token: true,
-                        ..Authenticated::new(token.owner, mechanism, Some(rest))
-                    }
+                    Authenticated::new(token.owner, mechanism, Some(rest))
                 }
             };
-            Ok(Step::Done { known, message })
+            // The client may have held its proof back until the credential was gone.
+            if let Some(why) = voucher.withdrawal(&cx.core.node, &cx.image(), &known.user) {
+                return Err(Failed::new(known.user, mechanism, &why));
+            }
+            Ok(Step::Done { known: Authenticated { voucher, ..known }, message })
         }
         Exchange::Kerberos { mechanism, accepted, deadline } => {
             after_ticket(cx, mechanism, &accepted, deadline, message)
@@ -67,11 +68,16 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
     let failed = |error: OAuthError| Failed::new(String::new(), mechanism, &error);
     let bearer = BearerMessage::read(message).map_err(failed)?;
     let now_ms = cx.core.rt.wall_ms();
-    match keys.check(&bearer, now_ms / 1000) {
+    let proven = keys.check(&bearer, now_ms / 1000).and_then(|proven| {
+        cx.core.node.check_token_user(&cx.image(), &proven.user).map(|()| proven)
+    });
+    match proven {
         Ok(proven) => {
-            let rest = Some(rest(proven.until_s.saturating_mul(1000), now_ms));
+            let until_ms = proven.until_s.saturating_mul(1000);
+            let rest = Some(rest(until_ms, now_ms));
             let known = Authenticated {
                 groups: proven.groups,
+                voucher: Voucher::Provider { until_ms },
                 ..Authenticated::new(proven.user, mechanism, rest)
             };
             Ok(Step::Done { known, message: Vec::new() })
@@ -96,6 +102,11 @@ async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Fai
         is_retriable: it.is_retriable,
         ..Failed::new(it.principal, mechanism, &it.why)
     })?;
+    if let Some(host) = &accepted.dropped_host {
+        let (user, listener) = (&accepted.user, cx.conn.identity.borrow().listener);
+        let checked = cx.core.node.check_kerberos_host(&cx.image(), listener, (user, host));
+        checked.map_err(|why| Failed::new(format!("{user}/{host}"), mechanism, &why))?;
+    }
     let accepted = Arc::new(Mutex::new(accepted));
     Ok(Step::Challenge { exchange: Exchange::Kerberos { mechanism, accepted, deadline }, message })
 }
@@ -154,10 +165,20 @@ async fn challenge(
         true => delegated(cx, mechanism, hash, &first.user).await?,
         false => (credential(cx, hash, &first.user), None),
     };
+    let id = hash.mechanism_id();
+    let voucher = match (&token, cx.image().scram().get(id, &first.user)) {
+        (Some(token), _) => Voucher::DelegationToken {
+            id: first.user.as_str().into(),
+            expires_ms: token.expires_ms,
+        },
+        (None, Some(stored)) => Voucher::Scram { mechanism: id, stored: Arc::clone(stored) },
+        // No password matches a decoy.
+        (None, None) => Voucher::Settings,
+    };
     let (challenge, message) =
         Challenge::new(hash, &first, &credential, u128::from_ne_bytes(nonce));
     let challenge = Box::new(challenge);
-    let exchange = Exchange::Challenged { mechanism, user: first.user, challenge, token };
+    let exchange = Exchange::Challenged { mechanism, user: first.user, challenge, token, voucher };
     Ok(Step::Challenge { exchange, message })
 }
 

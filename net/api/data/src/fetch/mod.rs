@@ -55,6 +55,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if cx.conn.for_controllers {
         return quorum::handle(cx, frame).await;
     }
+    let authorized = cx.core.authorizer.generation();
     let mut plan = Plan::empty();
     if cx.conn.last_fetch.get() == LastFetch::TurnedAway {
         Box::pin(plan.reserve_first(cx, &frame)).await;
@@ -79,6 +80,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             plan.fetch(cx, &mut found).await
         }
     };
+    if !cx.may_still_read(authorized, || plan.is_permitted(cx, &found)) {
+        withhold(&mut found);
+    }
     let is_idle = plan.slots.len() > 1 && !plan::has_records(&found);
     cx.conn.last_fetch.update(|last| match last {
         LastFetch::TurnedAway => last,
@@ -88,7 +92,27 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     plan.build_response(cx, &mut found, memory).await
 }
 
+/// Drops the records. The client's next request gets the error, unless it has logged in again by then.
+#[cold]
+fn withhold(found: &mut FetchedParts) {
+    for found in found.iter_mut().flatten() {
+        found.slices.clear();
+        found.aborted.clear();
+        found.bytes = 0;
+    }
+}
+
 impl Plan {
+    /// Whether the current ACLs allow reading the records that were found.
+    #[cold]
+    fn is_permitted(&self, cx: &Cx, found: &FetchedParts) -> bool {
+        let read = self.parts().filter(|(at, ..)| found[*at].as_ref().is_ok_and(|it| it.bytes > 0));
+        match self.is_node {
+            true => cx.is_node(),
+            false => cx.may_read_all(&mut read.map(|(_, _, part)| part.key.topic)),
+        }
+    }
+
     /// Waits until enough records are available, then reads them. Before the read it reserves the
     /// cache memory that the response will hold: up to `max_bytes` if memory is free now, or else
     /// only the size of the records found, for which it may have to wait.

@@ -32,6 +32,7 @@ struct ReplicaFetch {
 }
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    let authorized = cx.core.authorizer.generation();
     let request: FetchRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
         Err(error) => return Reply::Close(error),
@@ -45,11 +46,18 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let deadline = cx.core.rt.now() + requested.max_wait;
     loop {
         let over = cx.core.rt.now() >= deadline || cx.is_hurried();
-        let Ok(Some(read)) = cx.call(CONTROLLER, requested.read.clone()).await else {
+        let Ok(Some(mut read)) = cx.call(CONTROLLER, requested.read.clone()).await else {
             // The node is starting or shutting down.
             return error_response(cx, ErrorCode::BROKER_NOT_AVAILABLE);
         };
         if over || is_news(&read, requested.high_watermark) {
+            // Until the ACLs are loaded, the dispatcher's check by the node's own log is the only one.
+            let is_permitted = || !cx.core.authorizer.is_loaded() || cx.is_node();
+            if let Ok(MetadataFound::Records(records)) = &mut read.found
+                && !cx.may_still_read(authorized, is_permitted)
+            {
+                records.clear();
+            }
             return build_response(cx, read);
         }
         let news = pin!(cx.call(CONTROLLER, AwaitMetadataLog(read.turn)));

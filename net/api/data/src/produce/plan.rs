@@ -107,7 +107,9 @@ impl Plan {
     ) {
         let known = match rejection {
             Some(code) => Err(code),
-            None => cx.with_topic(name, id, BY_ID, |it| (it.id, is_internal(&it.name))),
+            None => cx.with_topic(name, id, BY_ID, |it| {
+                (it.id, is_internal(&it.name) || cx.is_registrys_topic(&it.name))
+            }),
         };
         let (first, count) = (self.parts.len(), partitions.len());
         let name = SmallVec::from(name.as_bytes());

@@ -42,12 +42,14 @@ impl Fetch {
         }
         let mut only = None;
         loop {
-            let is_over = !may_wait || cx.core.rt.now() >= deadline || cx.is_hurried();
+            // Records that cannot be sent are not acquired, but the acknowledgements still count.
+            let may_read = self.may_read(cx);
+            let is_over = !may_wait || !may_read || cx.core.rt.now() >= deadline || cx.is_hurried();
             if is_over {
                 self.limits.min_bytes = 0;
             }
             let allowed = cx.share_bytes_max(&mut self.session.withheld_until);
-            let pinned = self.round(cx, only, allowed.ok()).await;
+            let pinned = self.round(cx, only, allowed.ok().filter(|_| may_read)).await;
             if is_over || self.is_done() {
                 return pinned;
             }

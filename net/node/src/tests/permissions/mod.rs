@@ -11,3 +11,4 @@ mod requests;
 mod resources;
 mod tokens;
 mod walk;
+mod withdrawal;

@@ -31,6 +31,7 @@ pub(super) fn accept_tokens(cluster: &mut Cluster) -> NamedTempFile {
     cluster.settings.extend([
         "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER".to_owned(),
         format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", file.path().display()),
+        "sasl.oauthbearer.expected.issuer=provider".to_owned(),
         "odradek.oauth.groups.claim=/realm/groups".to_owned(),
     ]);
     file
@@ -49,9 +50,20 @@ pub(super) async fn present_token(rt: &Rt, client: &mut Client, groups: &[String
 
 /// Whether the token is accepted; `None` if the connection is closed.
 pub(super) async fn try_token(rt: &Rt, client: &mut Client, groups: &[String]) -> Option<bool> {
-    let ends = rt.wall_ms() / 1000 + 3600;
-    let claims =
-        format!(r#"{{"sub":"{MEMBER}","iat":1,"exp":{ends},"realm":{{"groups":{groups:?}}}}}"#);
+    try_token_of(rt, client, (MEMBER, groups), 3600).await
+}
+
+/// Like [`try_token`], for any user and a token that ends after so many seconds.
+pub(super) async fn try_token_of(
+    rt: &Rt,
+    client: &mut Client,
+    (user, groups): (&str, &[String]),
+    seconds: i64,
+) -> Option<bool> {
+    let ends = rt.wall_ms() / 1000 + seconds;
+    let claims = format!(
+        r#"{{"iss":"provider","sub":"{user}","iat":1,"exp":{ends},"realm":{{"groups":{groups:?}}}}}"#
+    );
     let signed =
         [r#"{"alg":"EdDSA"}"#, claims.as_str()].map(|it| URL_SAFE_NO_PAD.encode(it)).join(".");
     let signature = URL_SAFE_NO_PAD.encode(key().sign(signed.as_bytes()));

@@ -13,9 +13,10 @@ use wire::error_code::ErrorCode;
 use wire::msg::schema_registry::{SchemaRegistryRequest, SchemaRegistryResponse};
 
 use super::*;
+use crate::tests::configs::alter;
 use crate::tests::permissions::cluster::{BROKER, CONTROLLER, Cluster, ONLY_ADMIN, allow, log_in};
 use crate::tests::replicas::create_named;
-use crate::tests::{fetch, produce_batch};
+use crate::tests::{fetch, produce};
 
 fn started(seed: u64) -> Cluster {
     let mut cluster = Cluster::seeded(seed, &[CONTROLLER, BROKER, BROKER, BROKER], &["alice"]);
@@ -203,6 +204,40 @@ fn known_ids_outlast_the_leader_but_not_an_unclean_election() {
 }
 
 #[test]
+fn an_id_that_the_topic_and_every_broker_have_lost_is_not_issued_again() {
+    let mut cluster = with_topic(&[2, 3], ("unclean.leader.election.enable", "true"));
+    let [_, _, registry] = registries(&cluster);
+    cluster.crash(2, Crash::Kill);
+    cluster.pass(Duration::from_secs(12));
+    assert_eq!(cluster.run(async move |_| register(&registry, "lost").await), Ok(2));
+    [1, 3].into_iter().for_each(|node| cluster.crash(node, Crash::Kill));
+    cluster.pass(Duration::from_secs(12));
+    cluster.start(2);
+    let registry = cluster.handle(2).registry.clone();
+    cluster.run(async move |rt| {
+        until_status(&rt, &registry, 2, 404).await;
+        assert_eq!(register(&registry, "next").await, Ok(3));
+    });
+}
+
+#[test]
+fn a_wildcard_allows_reading_the_topic_but_no_change() {
+    let cluster = with_topic(&[2], ("min.insync.replicas", "1"));
+    cluster.create_acls(1, vec![allow("alice", None, ResourceKind::Topic)]);
+    let addr = cluster.broker(1);
+    cluster.run(async move |rt| {
+        let (alice, denied) =
+            (&mut log_in(&rt, addr, "alice").await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        assert_eq!(fetch(alice, "_schemas", 0, 0, 0).await.0, ErrorCode::NONE);
+        assert_eq!(produce(alice, "_schemas", 0, &["x"]).await.0, denied);
+        let change = ("unclean.leader.election.enable", 0, Some("true"));
+        assert_eq!(alter(alice, (2, "_schemas"), change, false).await.0, denied);
+        let admin = &mut log_in(&rt, addr, "admin").await;
+        assert_eq!(alter(admin, (2, "_schemas"), change, false).await.0, ErrorCode::NONE);
+    });
+}
+
+#[test]
 fn abandoned_checks_leave_room_for_known_ids() {
     let mut cluster = with_topic(&[2], ("min.insync.replicas", "1"));
     let [_, registry, _] = registries(&cluster);
@@ -258,17 +293,17 @@ fn a_registry_at_another_broker_ends_the_retention_of_an_open_log() {
     cluster.settings.push("log.retention.check.interval.ms=5000".to_owned());
     cluster.start_all();
     let addr = cluster.broker(1);
-    cluster.run(async move |rt| {
+    let id = cluster.run(async move |rt| {
         let admin = &mut log_in(&rt, addr, "admin").await;
-        create_named(admin, "_schemas", &[2], &[("retention.ms", "1000")]).await;
+        create_named(admin, "_schemas", &[2], &[("retention.ms", "1000")]).await
     });
     cluster.crash(2, Crash::Kill);
     cluster.settings.push(REGISTRY.to_owned());
     cluster.start(2);
     cluster.pass(Duration::from_secs(30));
     cluster.run(async move |rt| {
-        let (admin, batch) = (&mut log_in(&rt, addr, "admin").await, one_node::noop());
-        assert_eq!(produce_batch(admin, "_schemas", 0, &batch).await, (ErrorCode::NONE, 0));
+        let admin = &mut log_in(&rt, addr, "admin").await;
+        assert_eq!(one_node::append(admin, id, 0, 0).await, ErrorCode::NONE);
         rt.sleep(Duration::from_secs(20)).await;
         assert_eq!(fetch(admin, "_schemas", 0, 0, 0).await.0, ErrorCode::NONE);
     });

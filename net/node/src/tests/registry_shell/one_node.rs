@@ -19,14 +19,14 @@ use crate::tests::{fetch, produce_batch};
 
 const COMPACT: &[(&str, &str)] = &[("cleanup.policy", "compact")];
 
-pub(super) fn noop() -> Vec<u8> {
+fn noop() -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let key = Some(&br#"{"keytype":"NOOP","magic":0}"#[..]);
     builder.push(&NewRecord { timestamp: 1_700_000_000_000, key, ..NewRecord::default() });
     builder.build(&mut Codecs::default())
 }
 
-async fn append(
+pub(super) async fn append(
     client: &mut Client,
     topic_id: Uuid,
     leader_epoch: i32,
@@ -199,10 +199,20 @@ fn an_inherited_retention_deletes_no_schema_under_a_registry() {
     {
         Whole::start(8, 1, settings).run(|rt, addr| async move {
             let client = &mut Client::connect(&rt, addr).await;
-            create_named(client, "_schemas", &[1], &[]).await;
-            assert_eq!(produce_batch(client, "_schemas", 0, &noop()).await, (ErrorCode::NONE, 0));
+            let id = create_named(client, "_schemas", &[1], &[]).await;
+            assert_eq!(append(client, id, 0, 0).await, ErrorCode::NONE);
             rt.sleep(Duration::from_secs(120)).await;
             assert_eq!(fetch(client, "_schemas", 0, 0, 0).await.0, code);
         });
     }
+}
+
+#[test]
+fn no_client_produces_to_the_topic_of_a_registry_that_is_on() {
+    Whole::start(9, 1, &[REGISTRY]).run(|rt, addr| async move {
+        let client = &mut Client::connect(&rt, addr).await;
+        create_named(client, "_schemas", &[1], COMPACT).await;
+        let (code, _) = produce_batch(client, "_schemas", 0, &noop()).await;
+        assert_eq!(code, ErrorCode::INVALID_TOPIC_EXCEPTION);
+    });
 }

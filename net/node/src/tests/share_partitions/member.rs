@@ -49,7 +49,7 @@ pub(in crate::tests) struct Member {
     pub(super) epoch: i32,
     pub(super) version: i16,
     /// The limits of each fetch.
-    pub(super) limits: ShareFetchRequest<'static>,
+    pub(in crate::tests) limits: ShareFetchRequest<'static>,
 }
 
 /// What a ShareFetch has returned.
@@ -73,7 +73,11 @@ impl Member {
         id: &str,
         partitions: i32,
     ) -> Self {
-        let mut client = Client::connect(rt, addr).await;
+        Self::over(Client::connect(rt, addr).await, id, partitions).await
+    }
+
+    /// A member on a connection that exists.
+    pub(in crate::tests) async fn over(mut client: Client, id: &str, partitions: i32) -> Self {
         let limits = ShareFetchRequest {
             max_wait_ms: 500,
             min_bytes: 1,
@@ -228,12 +232,23 @@ pub(super) async fn initialize(
     rt: &Rt,
     brokers: &[SocketAddr],
     partitions: i32,
-    (state_epoch, start_offset): (i32, i64),
+    state: (i32, i64),
 ) {
     let mut turns = brokers.iter().cycle();
+    let connect = async || Client::connect(rt, *turns.next().expect("a broker")).await;
+    initialize_by(rt, connect, partitions, state).await;
+}
+
+/// Like [`initialize`], with a new connection from `connect` for each attempt.
+pub(in crate::tests) async fn initialize_by(
+    rt: &Rt,
+    mut connect: impl AsyncFnMut() -> Client,
+    partitions: i32,
+    (state_epoch, start_offset): (i32, i64),
+) {
     for partition in 0..partitions {
         loop {
-            let mut client = Client::connect(rt, *turns.next().expect("a broker")).await;
+            let mut client = connect().await;
             let topic_id = topic_id(&mut client).await;
             let key = format!("g:{topic_id}:{partition}");
             let coordinator_keys = vec![key.as_str()].into();
@@ -262,7 +277,7 @@ pub(super) async fn initialize(
 }
 
 /// Sets keys of the group.
-pub(super) async fn configure(client: &mut Client, keys: &[(&str, &str)]) {
+pub(in crate::tests) async fn configure(client: &mut Client, keys: &[(&str, &str)]) {
     let configs = keys.iter().map(|(name, value)| AlterableConfig {
         name,
         config_operation: 0,

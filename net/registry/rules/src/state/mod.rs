@@ -121,6 +121,16 @@ impl State {
         self.earlier_id = self.earlier_id.max(last);
     }
 
+    /// Gives out no id up to this one.
+    pub(crate) fn reserve_up_to(&mut self, id: i32) {
+        self.earlier_id = self.earlier_id.max(id);
+    }
+
+    /// The highest id that a record names.
+    pub(crate) fn highest_logged_id(&self) -> i32 {
+        self.highest_id
+    }
+
     /// Whether the log alone would let an id be given out again.
     pub(crate) fn has_lost_ids(&self) -> bool {
         self.earlier_id > self.highest_id

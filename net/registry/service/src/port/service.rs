@@ -17,7 +17,7 @@ use security::tls::describe;
 use security::tls::rustls::ServerConfig;
 use security::tls::rustls::pki_types::CertificateDer;
 
-use super::logins::{Authenticator, audited_port};
+use super::logins::{Authenticator, Tokens, audited_port};
 use super::{browsers, guards};
 use crate::{Caller, MAX_BODY_BYTES, Registry, Request, Response};
 
@@ -50,7 +50,7 @@ impl Serving {
         let logins = logins.map(|it| {
             Arc::new(Authenticator::new(
                 it,
-                listening.token_keys.clone(),
+                listening.token_keys.clone().map(|keys| Tokens { keys, node: Arc::clone(&node) }),
                 node.diagnostics.audit.clone(),
             ))
         });

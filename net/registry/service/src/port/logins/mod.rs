@@ -19,12 +19,12 @@ use net_core::calls::broker::PublishedMetadata;
 use net_core::calls::connections::Principal;
 use net_core::core::audit::{Actor, AuditLog, Line, Resource};
 use net_core::core::deadlines::millis;
-use net_core::core::token_keys::TokenKeys;
 use replication::image::Image;
 use security::client::random_text;
 use security::oauth::Groups;
 use security::plain::fingerprint;
 
+pub(super) use self::verify::Tokens;
 use self::verify::{Credentials, Verified, Verifier};
 use super::off_thread;
 use crate::Response;
@@ -54,10 +54,10 @@ struct State {
 type Fingerprint = [u8; 32];
 
 impl Authenticator {
-    pub(super) fn new(logins: Arc<Logins>, keys: Option<Arc<TokenKeys>>, audit: AuditLog) -> Self {
+    pub(super) fn new(logins: Arc<Logins>, tokens: Option<Tokens>, audit: AuditLog) -> Self {
         Self {
             audit,
-            verifier: Verifier { logins, keys },
+            verifier: Verifier { logins, tokens },
             attempts: Attempts::for_programs(),
             logged_tokens: Attempts::default(),
             salt: random_text(),

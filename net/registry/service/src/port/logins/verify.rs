@@ -6,6 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use config::logins::{Logins, MechanismKind};
 use http_server::headers::{basic, bearer};
 use hyper::header::HeaderMap;
+use net_core::calls::login::Voucher;
+use net_core::core::node::Node;
 use net_core::core::token_keys::TokenKeys;
 use replication::image::{Image, ScramCredential};
 use security::oauth::{BearerMessage, Groups, KeySet};
@@ -19,7 +21,13 @@ pub(super) enum Credentials {
 
 pub(super) struct Verifier {
     pub(super) logins: Arc<Logins>,
-    pub(super) keys: Option<Arc<TokenKeys>>,
+    pub(super) tokens: Option<Tokens>,
+}
+
+/// What checks a token's signature, and then its user's name.
+pub(in crate::port) struct Tokens {
+    pub(in crate::port) keys: Arc<TokenKeys>,
+    pub(in crate::port) node: Arc<Node>,
 }
 
 pub(super) struct Verified {
@@ -73,11 +81,13 @@ impl Verifier {
                 })
             }
             Credentials::Token(token) => {
-                let keys = self.keys.as_ref().ok_or_else(|| NO_TOKENS.to_owned())?;
+                let Tokens { keys, node } =
+                    self.tokens.as_ref().ok_or_else(|| NO_TOKENS.to_owned())?;
                 let (current, message) = (keys.current(), BearerMessage::message(token));
                 let proven = BearerMessage::read(&message).and_then(|it| keys.check(&it, now_s()));
                 let proven = proven.map_err(|error| error.to_string())?;
                 let (user, groups) = (proven.user, proven.groups);
+                node.check_token_user(image, &user).map_err(|error| error.to_string())?;
                 let groups_bytes =
                     groups.names().iter().map(|it| size_of::<String>() + it.len()).sum();
                 let against = Against::Keys(current, proven.until_s);
@@ -91,10 +101,12 @@ impl Verifier {
         match &verified.against {
             Against::Plain => true,
             Against::Scram(id, stored) => image.scram().get(*id, &verified.user) == Some(stored),
-            Against::Keys(keys, until_s) => {
+            Against::Keys(keys, until_s) => self.tokens.as_ref().is_some_and(|it| {
+                let voucher = Voucher::Provider { until_ms: until_s.saturating_mul(1000) };
                 now_s() < *until_s
-                    && self.keys.as_ref().is_some_and(|it| Arc::ptr_eq(&it.current(), keys))
-            }
+                    && Arc::ptr_eq(&it.keys.current(), keys)
+                    && voucher.withdrawal(&it.node, image, &verified.user).is_none()
+            }),
         }
     }
 
