@@ -92,8 +92,9 @@ impl Node {
                     && self.config.tls(&listener.name).is_some_and(|it| it.client_auth != "none")
             }
         };
-        own.iter().flat_map(|it| &it.login).any(|it| it.mechanism == MechanismKind::OAuthBearer)
-            || !self.all_listeners().any(knows_others)
+        let logins = || own.iter().flat_map(|it| &it.login);
+        logins().any(|it| it.mechanism == MechanismKind::OAuthBearer)
+            || logins().next().is_none() && !self.all_listeners().any(knows_others)
     }
 
     /// The mechanism by which this node logs in at other nodes as `user`, if it does.
