@@ -241,6 +241,9 @@ pub struct ProduceLoad {
     /// For client loads: the compression codec.
     #[serde(default)]
     pub compression: Codec,
+    /// For `client` loads: whether values are pieces of JSON events.
+    #[serde(default)]
+    pub json: bool,
     /// For client loads: the number of distinct keys; 0 for records without a key.
     #[serde(default)]
     pub keys: u64,
@@ -479,6 +482,7 @@ impl ProduceLoad {
             ensure!(self.kind == Kind::Raw, "only raw loads are framed");
             ensure!(self.record.len() >= least, "a framed record needs at least {least} bytes");
         }
+        ensure!(!self.json || self.kind == Kind::Client, "only client loads have json");
         if self.kind == Kind::Raw {
             ensure!(self.compression == Codec::None, "only client and java loads compress");
             ensure!(self.keys == 0, "only client and java loads have keys");

@@ -120,6 +120,10 @@ impl Client {
         for chunk in text.chunks_mut(4) {
             chunk.fill(b' ' + (noise.next() % 64) as u8);
         }
+        if plan.spec.json {
+            // Far more than a batch has, so that a batch seldom repeats a value.
+            text = super::events::json(text.len().max(4 << 20), &mut noise);
+        }
         Self {
             resend: Resend::new(&plan.spec, &plan.topic, plan.version),
             plan,

@@ -10,6 +10,7 @@
 
 pub(crate) mod arrivals;
 pub(crate) mod client;
+mod events;
 pub(crate) mod fetch;
 pub(crate) mod flood;
 pub(crate) mod java;
