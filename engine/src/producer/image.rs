@@ -1,7 +1,6 @@
 //! The full producer state of a partition, in the form that our own checkpoint stores.
 //!
-//! Kafka's snapshot file keeps one batch of each producer. After a crash a client sends again what
-//! it had in flight, up to five batches, so the checkpoint keeps them all.
+//! After a crash a client sends again what it had in flight, up to five batches, so the checkpoint keeps them all.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -83,7 +82,7 @@ fn entry_of(image: &ProducerImage, now: i64) -> (ProducerId, ProducerEntry) {
     entry.current_txn_first =
         (image.current_txn_first >= 0).then_some(Offset(image.current_txn_first));
     entry.last_seen = now;
-    // The image may have been built from a snapshot, which has only one batch per producer.
+    // The image may have been built from a snapshot of Kafka, which has only one batch per producer.
     entry.is_partial = true;
     entry.marks = image.marks.iter().take(MARKS).map(mark_of).collect();
     (ProducerId(image.id), entry)

@@ -7,15 +7,16 @@
 //! ```
 //!
 //! The partition's owner core writes it when it rolls a segment and at a clean shutdown. The file
-//! is named after the offset of its state. Only a producer's newest batch is stored, because
-//! Kafka's loader lets a second entry of an id replace the first. Older batches are looked up in
-//! the log when a producer retries them.
+//! is named after the offset of its state.
+//!
+//! Kafka stores only a producer's newest batch. We put its older batches before that, as further entries of
+//! the same id. Kafka and earlier releases let a later entry replace an earlier one, and so keep the newest.
 
 use crate::batch::header::NO_SEQUENCE;
 use crate::checksum::crc32c;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
-use super::entry::{BatchMark, ProducerEntry};
+use super::entry::{BatchMark, MARKS, ProducerEntry};
 
 /// Why a file is not a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,31 +46,50 @@ pub enum SnapshotError {
 pub(super) fn encode<'a>(
     entries: impl ExactSizeIterator<Item = (&'a ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
-    let count = i32::try_from(entries.len()).expect("producers are bounded");
-    let mut file = Vec::with_capacity(PREFIX_BYTES + 4 + entries.len() * ENTRY_BYTES);
+    let marks_max = if entries.len() <= FULL_PRODUCERS_MAX { MARKS } else { 1 };
+    let mut file = Vec::with_capacity(ENTRIES_AT + entries.len() * ENTRY_BYTES);
     file.extend_from_slice(&VERSION.to_be_bytes());
-    file.extend_from_slice(&[0; 4]);
-    file.extend_from_slice(&count.to_be_bytes());
+    file.resize(ENTRIES_AT, 0);
     for (id, entry) in entries {
-        let mark = entry.marks.last();
-        let last_offset = mark.map_or(-1, |mark| mark.last_offset.0);
-        let last_sequence = mark.map_or(NO_SEQUENCE, |mark| mark.last_sequence);
-        file.extend_from_slice(&id.0.to_be_bytes());
-        file.extend_from_slice(&entry.epoch.0.to_be_bytes());
-        file.extend_from_slice(&last_sequence.to_be_bytes());
-        file.extend_from_slice(&last_offset.to_be_bytes());
-        file.extend_from_slice(&mark.map_or(0, |mark| mark.offset_delta).to_be_bytes());
-        file.extend_from_slice(&entry.last_timestamp.to_be_bytes());
-        file.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
-        let txn = entry.current_txn_first.map_or(-1, |first| first.0);
-        file.extend_from_slice(&txn.to_be_bytes());
+        for mark in entry.marks.iter().rev().take(marks_max).skip(1).rev() {
+            // Kafka skips expired entries, so an older batch must not outlive the newest.
+            let timestamp = mark.timestamp.min(entry.last_timestamp);
+            put_entry(&mut file, (*id, entry), Some(mark), timestamp, None);
+        }
+        put_entry(
+            &mut file,
+            (*id, entry),
+            entry.marks.last(),
+            entry.last_timestamp,
+            entry.current_txn_first,
+        );
     }
+    let count =
+        i32::try_from((file.len() - ENTRIES_AT) / ENTRY_BYTES).expect("producers are bounded");
+    file[PREFIX_BYTES..ENTRIES_AT].copy_from_slice(&count.to_be_bytes());
     let crc = crc32c(&file[PREFIX_BYTES..]);
     file[2..PREFIX_BYTES].copy_from_slice(&crc.to_be_bytes());
     file
 }
 
-/// The entries of a snapshot file, in its order.
+fn put_entry(
+    file: &mut Vec<u8>,
+    (id, entry): (ProducerId, &ProducerEntry),
+    mark: Option<&BatchMark>,
+    timestamp: i64,
+    txn_first: Option<Offset>,
+) {
+    file.extend_from_slice(&id.0.to_be_bytes());
+    file.extend_from_slice(&entry.epoch.0.to_be_bytes());
+    file.extend_from_slice(&mark.map_or(NO_SEQUENCE, |mark| mark.last_sequence).to_be_bytes());
+    file.extend_from_slice(&mark.map_or(-1, |mark| mark.last_offset.0).to_be_bytes());
+    file.extend_from_slice(&mark.map_or(0, |mark| mark.offset_delta).to_be_bytes());
+    file.extend_from_slice(&timestamp.to_be_bytes());
+    file.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
+    file.extend_from_slice(&txn_first.map_or(-1, |first| first.0).to_be_bytes());
+}
+
+/// The producers of a snapshot file, in its order.
 ///
 /// # Errors
 /// When the file is not a whole, undamaged snapshot of this version.
@@ -93,7 +113,14 @@ pub fn decode(file: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, SnapshotE
     if i32::try_from(entries.len()) != Ok(count) {
         return Err(SnapshotError::Length { len, count });
     }
-    Ok(entries.iter().map(entry).collect())
+    let mut producers: Vec<(ProducerId, ProducerEntry)> = Vec::new();
+    for (id, mut entry) in entries.iter().map(entry) {
+        if let Some((_, older)) = producers.pop_if(|last| last.0 == id) {
+            entry.keep_batches_of(&older);
+        }
+        producers.push((id, entry));
+    }
+    Ok(producers)
 }
 
 /// A snapshot with only those producers of `file` that have an open transaction.
@@ -141,4 +168,10 @@ const VERSION: i16 = 1;
 /// The size of the version and checksum fields, which the checksum does not cover.
 const PREFIX_BYTES: usize = 6;
 
+const ENTRIES_AT: usize = PREFIX_BYTES + 4;
+
 const ENTRY_BYTES: usize = 46;
+
+/// With more producers only their newest batches are stored, so that the file stays within the size that a start
+/// reads. Only open transactions can raise their number so far.
+const FULL_PRODUCERS_MAX: usize = 1 << 17;

@@ -149,22 +149,40 @@ async fn in_snapshot(rt: &Rt, end: i64) -> (i32, Option<Offset>) {
     (entry.last_sequence(), entry.last_offset())
 }
 
+/// Keeps only the last entry of the snapshot of `end`, as Kafka would have written it.
+async fn keep_newest_batch(rt: &Rt, end: i64) {
+    let path = partition_dir().join(format!("{end:020}.snapshot"));
+    let file = rt.read_file(&path, 1 << 20).await.expect("there");
+    let body = [&1_i32.to_be_bytes()[..], &file[file.len() - 46..]].concat();
+    let file = [&file[..2], &crate::checksum::crc32c(&body).to_be_bytes(), &body].concat();
+    rt.replace_file(&path, &file).await.expect("written");
+}
+
 #[test]
 fn the_last_five_batches_are_recognised_after_a_start_from_a_snapshot() {
-    sim::run(5, async |rt| {
-        let kit = Kit::start(&rt).await;
-        let partition = kit.lead(TopicConfig::default(), 0).await;
-        interleave(&partition).await;
-        hand_over(&rt, &kit, &partition).await;
-        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
-        let retries =
-            [3, 4, 5, 6, 7].map(|sequence| (sequence, Duplicate(3 * i64::from(sequence))));
-        expect(&partition, 7, &retries).await;
-        let reads = partition.traffic().bytes_out.get();
-        assert!(reads > 0, "the snapshot holds one batch");
-        expect(&partition, 7, &[(2, OutOfOrder), (8, At(24))]).await;
-        assert_eq!(partition.traffic().bytes_out.get(), reads, "the log is searched once");
-    });
+    for is_of_kafka in [false, true] {
+        sim::run(5, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.lead(TopicConfig::default(), 0).await;
+            interleave(&partition).await;
+            hand_over(&rt, &kit, &partition).await;
+            if is_of_kafka {
+                keep_newest_batch(&rt, 24).await;
+            }
+            let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
+            let retries =
+                [3, 4, 5, 6, 7].map(|sequence| (sequence, Duplicate(3 * i64::from(sequence))));
+            expect(&partition, 7, &retries).await;
+            let reads = partition.traffic().bytes_out.get();
+            assert_eq!(
+                reads > 0,
+                is_of_kafka,
+                "our snapshots need no records, which may be remote"
+            );
+            expect(&partition, 7, &[(2, OutOfOrder), (8, At(24))]).await;
+            assert_eq!(partition.traffic().bytes_out.get(), reads, "the log is searched once");
+        });
+    }
 }
 
 #[test]
