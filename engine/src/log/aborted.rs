@@ -3,13 +3,19 @@
 //! A transaction is listed in the segment of its marker, which may come long after its records. So a search goes
 //! on through later segments, until it reaches a point at which all transactions of the read have ended: an abort
 //! marker, or the end of a segment.
+//!
+//! An index from Kafka has no checksum. The first read of transactional records that needs it has the segment examined,
+//! and such reads fail with a retriable error until then. Other reads do without the index.
 
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
 use super::Log;
+use super::repair::TxnProof;
 use super::segment::Segment;
+use crate::batch::header::BatchHeader;
+use crate::buf::Slice;
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
@@ -30,6 +36,14 @@ enum Open {
     /// start, at the base offsets of its last two segments. So those two may still abort an earlier transaction.
     NoProducers,
     Unknown,
+}
+
+#[derive(Clone, Copy)]
+enum Purpose<'a> {
+    /// A read of these batches, if they are known.
+    Read(Option<&'a [Slice]>),
+    /// Work that compares the indexes with the markers itself.
+    Rewrite,
 }
 
 /// Decides where a search for the transactions that began before `until` may end.
@@ -53,7 +67,17 @@ impl Stop {
 impl Log {
     /// Aborted transactions with records in `from..until`.
     pub(crate) async fn aborted(&self, from: i64, until: i64) -> Result<Vec<AbortedTxn>, LogError> {
-        self.search_aborted(from, until, true).await
+        self.aborted_in(from, until, None).await
+    }
+
+    /// Like [`Log::aborted`]. `batches` are those of that range, if the caller has them.
+    pub(crate) async fn aborted_in(
+        &self,
+        from: i64,
+        until: i64,
+        batches: Option<&[Slice]>,
+    ) -> Result<Vec<AbortedTxn>, LogError> {
+        self.search_aborted(from, until, Purpose::Read(batches)).await
     }
 
     /// Like [`Log::aborted`], but trusts no producer snapshot. It is for work that deletes or rewrites records.
@@ -62,19 +86,28 @@ impl Log {
         from: i64,
         until: i64,
     ) -> Result<Vec<AbortedTxn>, LogError> {
-        self.search_aborted(from, until, false).await
+        self.search_aborted(from, until, Purpose::Rewrite).await
     }
 
-    fn search_aborted(
-        &self,
+    fn search_aborted<'a>(
+        &'a self,
         from: i64,
         until: i64,
-        stops_early: bool,
-    ) -> LocalBoxFuture<'_, Result<Vec<AbortedTxn>, LogError>> {
+        purpose: Purpose<'a>,
+    ) -> LocalBoxFuture<'a, Result<Vec<AbortedTxn>, LogError>> {
         Box::pin(async move {
             let begin = || (Vec::new(), self.segments.at(from), Stop { until, left: None });
             let (mut found, mut next, mut stop) = begin();
+            let stops_early = matches!(purpose, Purpose::Read(_));
             while let Some(segment) = next {
+                if let Purpose::Read(batches) = purpose
+                    && !self.has_txn_proof(&segment).await?
+                {
+                    return match batches.is_none_or(has_transactional) {
+                        true => Err(request_txn_proof(&segment)),
+                        false => self.check_still_local(from).map(|()| Vec::new()),
+                    };
+                }
                 let txns = segment.txns(&self.site.cx).await?;
                 if txns.borrow().collect(Offset(from), Offset(until), &mut found)
                     || stops_early && stop.is_reached(self.learn_open(&segment, until).await)
@@ -92,11 +125,40 @@ impl Log {
         })
     }
 
-    /// Like `aborted`, but returns `None` unless all that it needs is in memory.
-    pub(crate) fn aborted_now(&self, from: i64, until: i64) -> Option<Vec<AbortedTxn>> {
+    async fn has_txn_proof(&self, segment: &Rc<Segment>) -> Result<bool, LogError> {
+        let check =
+            || segment.has_confirmed_txns(&self.site.cx, !Rc::ptr_eq(segment, &self.active()));
+        if segment.health.txn_proof() == TxnProof::Unknown {
+            let mut is_present = check().await?;
+            if !is_present {
+                // A roll may still be writing the index's checksum.
+                drop(self.side_files_lock.lock().await);
+                is_present = check().await?;
+            }
+            segment.health.set_txn_proof(if is_present {
+                TxnProof::Present
+            } else {
+                TxnProof::Missing
+            });
+        }
+        Ok(segment.health.txn_proof() == TxnProof::Present)
+    }
+
+    /// Like `aborted_in`, but returns `None` unless all that it needs is in memory.
+    pub(crate) fn aborted_now(
+        &self,
+        from: i64,
+        until: i64,
+        batches: Option<&[Slice]>,
+    ) -> Option<Vec<AbortedTxn>> {
         let (mut found, mut next) = (Vec::new(), self.segments.at(from));
         let mut stop = Stop { until, left: None };
         while let Some(segment) = next {
+            match segment.health.txn_proof() {
+                TxnProof::Present => {}
+                TxnProof::Unknown => return None,
+                _ => return (!batches.is_none_or(has_transactional)).then(Vec::new),
+            }
             let txns = segment.txns_now().filter(|_| !segment.health.withholds_txns())?;
             if txns.borrow().collect(Offset(from), Offset(until), &mut found)
                 || stop.is_reached(self.open_at_end(&segment, until)?)
@@ -158,4 +220,31 @@ impl Log {
         let count = self.truncations.get() + u64::from(self.repair.replayed());
         (!self.repair.has_marks()).then_some(count)
     }
+}
+
+/// Has the repair task examine the segment, once. Returns the error for reads until then.
+fn request_txn_proof(segment: &Segment) -> LogError {
+    if segment.health.txn_proof() != TxnProof::Requested {
+        segment.health.set_txn_proof(TxnProof::Requested);
+        segment.health.suspect();
+    }
+    segment.corrupt(0, "its .txnindex file has no checksum yet, and is being checked")
+}
+
+/// Whether any of these whole batches may belong to a transaction. A header may span several slices.
+#[cold]
+fn has_transactional(batches: &[Slice]) -> bool {
+    let mut start = 0;
+    for (at, slice) in batches.iter().enumerate() {
+        while start < slice.len() {
+            let later = batches[at + 1..].iter().map(|it| &it[..]);
+            match BatchHeader::decode_spread(std::iter::once(&slice[start..]).chain(later)) {
+                Ok(header) if !header.attributes.is_transactional() => start += header.size(),
+                // The formats before 2 have no transactions, but later batches may.
+                _ => return true,
+            }
+        }
+        start -= slice.len();
+    }
+    false
 }

@@ -2,7 +2,7 @@
 //!
 //! Kafka's formats have no checksums, and a segment without aborted transactions has no file for them. A wrong
 //! offset index shows in the batch that it points to. These two would silently change the result, so the sidecar
-//! has their checksums. A segment without one is trusted until a scrub has checked it and added them.
+//! has their checksums. A segment without them gets them in a scrub, or when a read first needs its aborted transactions.
 
 use std::io;
 

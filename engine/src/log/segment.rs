@@ -15,7 +15,7 @@ use self::indexes::IndexState;
 use super::aborted::OpenAtEnd;
 use super::checkpoint::LastBatch;
 use super::names::FileKind;
-use super::repair::health::Health;
+use super::repair::health::{Health, TxnProof};
 use super::repair::raw::read_what_is_readable;
 use crate::batch::header::BatchHeader;
 use crate::buf::{BLOCK, Chunk};
@@ -153,10 +153,14 @@ impl Segment {
     ) -> Rc<Self> {
         let SegmentCoreMove { base, summary, sidecar, indexes, txns, txns_changed, verified } =
             known;
+        let health = Health::new(&cx.alarm, verified);
+        if summary.size.get() == 0 {
+            health.set_txn_proof(TxnProof::Present);
+        }
         Rc::new_cyclic(|me| Self {
             base,
             uid: cx.segment_uid(),
-            health: Health::new(&cx.alarm, verified),
+            health,
             log: Arc::clone(log),
             place: Rc::clone(place),
             file: RefCell::new(None),

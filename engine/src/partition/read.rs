@@ -117,7 +117,7 @@ impl Partition {
         let aborted = match spec.has_aborted(&read) {
             true => {
                 self.log.check_replayed(&(spec.from.0..read.until)).ok()?;
-                self.log.aborted_now(spec.from.0, read.until)?
+                self.log.aborted_now(spec.from.0, read.until, Some(&read.slices))?
             }
             false => Vec::new(),
         };
@@ -147,7 +147,8 @@ impl Partition {
                     }
                     (Step::Local(from), _) => spec.from = from,
                     (Step::LocalTxns(mut read, batches, local), _) => {
-                        let aborted = self.log.aborted(local, batches.until).await;
+                        let aborted =
+                            self.log.aborted_in(local, batches.until, Some(&read.slices)).await;
                         // Otherwise a local segment was dropped meanwhile, with its part of the list.
                         if self.local_start().0 <= local {
                             read.aborted.extend(aborted?);
@@ -167,7 +168,7 @@ impl Partition {
         let aborted = match &read {
             Ok(read) if spec.has_aborted(read) => {
                 self.log.check_replayed(&(spec.from.0..read.until))?;
-                self.log.aborted(spec.from.0, read.until).await
+                self.log.aborted_in(spec.from.0, read.until, Some(&read.slices)).await
             }
             _ => Ok(Vec::new()),
         };

@@ -58,8 +58,21 @@ pub(crate) struct Verified {
     confirmed_ms: Cell<i64>,
     /// Whether the transaction index is a copy of one that nothing had confirmed.
     copies_unconfirmed_txns: Cell<bool>,
+    txn_proof: Cell<TxnProof>,
     /// Whether compaction has already found the transaction index wrong once, and requested its rebuild.
     had_txns_rejected: Cell<bool>,
+}
+
+/// Whether anything shows that a segment's transaction index is right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TxnProof {
+    /// No read has needed the index yet.
+    Unknown,
+    /// Odradek has written the index, or has compared it with the batches.
+    Present,
+    Missing,
+    /// A read has asked for an examination.
+    Requested,
 }
 
 /// Whether this process has read the whole segment, and whether the repair task should.
@@ -118,6 +131,7 @@ impl Default for Verified {
             resumed: Cell::new(None),
             confirmed_ms: Cell::new(-1),
             copies_unconfirmed_txns: Cell::new(false),
+            txn_proof: Cell::new(TxnProof::Unknown),
             had_txns_rejected: Cell::new(false),
         }
     }
@@ -197,6 +211,18 @@ impl Health {
 
     pub(crate) fn has_unconfirmed_txns(&self) -> bool {
         self.verified.copies_unconfirmed_txns.get() && !self.is_examined()
+    }
+
+    pub(crate) fn txn_proof(&self) -> TxnProof {
+        match self.verified.txn_proof.get() {
+            _ if self.is_examined() => TxnProof::Present,
+            TxnProof::Present if self.has_unconfirmed_txns() => TxnProof::Missing,
+            proof => proof,
+        }
+    }
+
+    pub(crate) fn set_txn_proof(&self, proof: TxnProof) {
+        self.verified.txn_proof.set(proof);
     }
 
     /// Whether the transaction index is unusable until it is rebuilt.

@@ -55,7 +55,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 pub use fetch::{OtherReplicas, RepairResponse};
-pub(crate) use health::Alarm;
+pub(crate) use health::{Alarm, TxnProof};
 
 use health::Hole;
 use hidden_epochs::DamageAtOpening;

@@ -299,6 +299,36 @@ async fn lose_index_unnoticed(rt: &Rt) {
 }
 
 #[test]
+fn an_index_without_a_checksum_is_checked_before_its_first_use() {
+    for is_lost in [false, true] {
+        let (world, node, log) = written(&history(&[Roll]), true);
+        on(&world, node, async move |rt| {
+            match is_lost {
+                true => lose_index_unnoticed(&rt).await,
+                false => rt.remove_file(&file(0, "blocks.odradek")).await.expect("there"),
+            }
+            let (partition, throttle) =
+                (Kit::start(&rt).await.lead(config(), 1).await, unthrottled(&rt));
+            assert!(committed(&partition).await.is_empty() && partition.is_suspect());
+            partition.examine(&throttle).await.expect("examined");
+            assert_eq!(committed(&partition).await.is_empty(), is_lost);
+            partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("repaired");
+            assert_eq!((committed(&partition).await, partition.needs_repair()), (vec![2], false));
+        });
+    }
+}
+
+#[test]
+fn records_outside_of_transactions_wait_for_no_check_of_an_index() {
+    let (world, node, _) = written(&[Large, Large, Roll], true);
+    on(&world, node, async move |rt| {
+        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert!(!committed(&partition).await.is_empty() && !partition.is_suspect());
+    });
+}
+
+#[test]
 fn a_move_does_not_confirm_a_transaction_index_for_an_upload() {
     let (world, node, _) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {

@@ -172,7 +172,7 @@ impl RemoteRead<'_> {
         let slices = std::mem::take(&mut batches.slices);
         let mut read = ReadResult { slices, bytes: batches.bytes, offsets, aborted };
         if let Some(local) = local {
-            match self.partition.log.aborted_now(local, batches.until) {
+            match self.partition.log.aborted_now(local, batches.until, Some(&read.slices)) {
                 Some(aborted) => read.aborted.extend(aborted),
                 None => return Ok(Step::LocalTxns(read, batches, local)),
             }
