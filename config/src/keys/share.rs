@@ -95,6 +95,8 @@ keys! {
             "Lowest value of `share.partition.max.record.locks` that a group may have.";
         "group.share.max.partition.max.record.locks": Int = 4_000, min(100), fixed,
             "Highest value of `share.partition.max.record.locks` that a group may have.";
+        "odradek.group.share.retry.backoff.ms": IntMillis = 1_000, min(0), fixed,
+            "Default of the group key `odradek.share.retry.backoff.ms`.";
     }
 }
 
@@ -136,13 +138,15 @@ keys! {
         "share.renew.acknowledge.enable" renew_acknowledge_enable: Bool = true, of_group,
             stands_for("share.renew.acknowledge.enable"),
             "Whether members of a share group may renew their lock on a record.";
-        "errors.deadletterqueue.topic.name" dead_letter_topic: Text = "",
-            checked(dead_letter_topic, "a topic's name that does not begin with `__`"), of_group,
+        "errors.deadletterqueue.topic.name" dead_letter_topic: Text = "__dead_letters",
+            checked(dead_letter_topic, "the default, or a topic's name that does not begin with `__`"), of_group,
             "The topic that gets a dead letter for each record that a share group rejects or delivers too \
-             often. If it is empty, there is none. Setting it raises `share.version` to 2.";
+             often. If it is empty, there is none. All groups share the default, whose letters never have a copy of \
+             their record. Naming another topic needs WRITE on it, and raises `share.version` to 2.";
         "errors.deadletterqueue.copy.record.enable" dead_letter_copy_enable: Bool = false, of_group,
             "Whether a dead letter has the key, the value and the headers of its record.";
-        "odradek.share.retry.backoff.ms" retry_backoff_ms: IntMillis = 0, min(0), of_group,
+        "odradek.share.retry.backoff.ms" retry_backoff_ms: IntMillis = 1_000, min(0), of_group,
+            from(&[Synonym::same("odradek.group.share.retry.backoff.ms")]),
             "How long a record of a share group waits for its second delivery, after it was \
              released or its lock was lost. The wait doubles for each later delivery. With 0 it \
              returns at once, as in Kafka.";
@@ -150,6 +154,9 @@ keys! {
             "The limit up to which `odradek.share.retry.backoff.ms` doubles.";
     }
 }
+
+/// The dead-letter topic of the groups that name none. Brokers create it for its first letter.
+pub const DEFAULT_DEAD_LETTER_TOPIC: &str = "__dead_letters";
 
 const RESET: &str = "earliest, latest or by_duration:<PnDTnHnMn.nS>";
 
@@ -184,9 +191,12 @@ impl ShareGroupConfig {
 
 fn dead_letter_topic(value: &Value) -> Result<(), Problem> {
     match value {
-        Value::Text(name) if name.starts_with("__") => Err(Problem::Text(
-            "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned(),
-        )),
+        Value::Text(name) if name.starts_with("__") && name != DEFAULT_DEAD_LETTER_TOPIC => {
+            Err(Problem::Text(
+                "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'"
+                    .to_owned(),
+            ))
+        }
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! A share group's dead-letter topic needs `share.version` 2. New clusters have 1, so that Kafka 4.3 can join
+//! A share group's own dead-letter topic needs `share.version` 2. New clusters have 1, so that Kafka 4.3 can join
 //! them, until a group names such a topic.
 
 use wire::record::metadata::{FeatureLevelRecord, MetadataRecord};
@@ -17,7 +17,8 @@ impl Controller {
         may_raise_features: bool,
     ) -> Result<Option<MetadataRecord>, Rejection> {
         let changed = after.get(TOPIC).filter(|_| before.get(TOPIC) != after.get(TOPIC));
-        let Some(topic) = changed.map(|name| name.trim()).filter(|name| !name.is_empty()) else {
+        let is_own = |name: &&str| !["", config::DEFAULT_DEAD_LETTER_TOPIC].contains(name);
+        let Some(topic) = changed.map(|name| name.trim()).filter(is_own) else {
             return Ok(None);
         };
         let invalid =

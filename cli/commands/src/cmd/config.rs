@@ -85,7 +85,7 @@ fn explain(cluster: &mut Cluster, entity: &Entity, error: anyhow::Error) -> anyh
 /// Brokers accept any name, and find a problem only at the first dead letter. What the user may not describe
 /// is not checked.
 fn warn_about_dead_letter_topic(cluster: &mut Cluster, topic: &str) {
-    if topic.is_empty() {
+    if topic.is_empty() || topic == config::DEFAULT_DEAD_LETTER_TOPIC {
         return;
     }
     let broker = cluster.brokers().ok().and_then(|ids| ids.first().copied());

@@ -130,8 +130,16 @@ fn a_stuck_record_is_shown_released_and_rejected() {
 
     assert_eq!(commands.json("queue release g --offset 0 --reject"), json!({"rejected": 1}));
     assert_eq!(commands.consume("--exit-at-end"), "d\n");
-    let described = commands.json("queue describe g");
-    assert_eq!(fields([&described["partitions"][0]], &["start", "backlog"]), json!([[4, 0]]));
+    eventually("the rejected record is finished", LIMIT, || {
+        let described = commands.json("queue describe g");
+        (fields([&described["partitions"][0]], &["start", "backlog"]) == json!([[4, 0]]))
+            .then_some(())
+    });
+    assert_eq!(
+        commands.json("queue replay g")["records"],
+        1,
+        "it has a letter in the default topic"
+    );
 }
 
 #[test]
@@ -175,6 +183,12 @@ fn other_groups_and_unknown_names_are_rejected() {
     commands.out(&format!("group reset plain --topic {TOPIC} --to-earliest --execute"));
     assert_eq!(commands.consume("--from-beginning -n 0"), "");
     assert_eq!(commands.json("queue list")[0]["backlog"], 1);
+    assert_eq!(
+        commands.json("queue replay g")["records"],
+        0,
+        "the default topic does not exist yet"
+    );
+    commands.out("config alter --group g --set errors.deadletterqueue.topic.name=");
     for (line, expected) in [
         ("queue describe plain", "not a share group"),
         ("queue peek nobody", "group nobody"),

@@ -36,9 +36,12 @@ use crate::support::raw::{self, Bytes, Met};
 const LIMIT: Duration = Duration::from_secs(120);
 const TOPIC: &str = "jobs";
 const PARTITIONS: i32 = 3;
-/// Few partitions, so that the internal topics are created quickly.
-const SMALL: [&str; 2] =
-    ["offsets.topic.num.partitions=3", "share.coordinator.state.topic.num.partitions=3"];
+/// Few partitions, so that the internal topics are created quickly, and no wait before a record's next delivery.
+const SMALL: [&str; 3] = [
+    "offsets.topic.num.partitions=3",
+    "share.coordinator.state.topic.num.partitions=3",
+    "odradek.group.share.retry.backoff.ms=0",
+];
 const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 
 /// A running worker.

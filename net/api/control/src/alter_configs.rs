@@ -18,6 +18,7 @@ use super::{Cx, forward};
 
 mod arrival;
 mod cordon;
+mod dead_letters;
 mod kerberos_rules;
 mod lockout;
 mod remainder;
@@ -71,6 +72,7 @@ pub(super) async fn alter(
             checked = kerberos_rules::check(cx, &requested).await;
         }
         let checked = checked.and_then(|()| cordon::check(cx, &requested));
+        let checked = checked.and_then(|()| dead_letters::check(cx, &requested));
         let checked = checked.and_then(|()| lockout::check(cx, &requested));
         match checked.and_then(|()| check_backup_topics(cx, &requested)) {
             Ok(()) => rest.push(requested),

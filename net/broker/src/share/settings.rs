@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use config::ShareGroupConfig;
+use config::{DEFAULT_DEAD_LETTER_TOPIC, ShareGroupConfig};
 use coordinator::share_partition::Settings;
 use engine::partition::ReadBound;
 use lean::SortedMap;
 use net_core::core::Core;
 use net_core::core::deadlines::millis;
-use replication::features::SHARE_VERSION;
+use replication::features::{SERVES_ALL_GROUPS, SHARE_VERSION};
 use replication::image::{ConfigResource, ResourceKind};
 
 use super::ShareCore;
@@ -34,7 +34,7 @@ pub(super) fn settings_of(core: &ShareCore, group: &str) -> (Settings, ReadBound
         delivery_limit: i16::try_from(config.delivery_count_limit).unwrap_or(i16::MAX),
         locks_max: i64::from(config.partition_max_record_locks).min(LOCKS_MAX),
         may_renew: config.renew_acknowledge_enable,
-        has_dead_letters: !config.dead_letter_topic.is_empty() && allows_dead_letters(core, group),
+        has_dead_letters: allows_dead_letters(core, group, &config.dead_letter_topic),
         backoff: millis(config.retry_backoff_ms),
         backoff_max: millis(config.retry_backoff_max_ms),
     };
@@ -43,8 +43,14 @@ pub(super) fn settings_of(core: &ShareCore, group: &str) -> (Settings, ReadBound
 }
 
 /// Below `share.version` 2, the next leader may be a broker that does not know records that wait for their letters.
-fn allows_dead_letters(core: &ShareCore, group: &str) -> bool {
+/// Only Kafka has such brokers. The default topic raises no level, so that they can still join.
+fn allows_dead_letters(core: &ShareCore, group: &str, topic: &str) -> bool {
     let level = core.with_image(|image| image.features().level(SHARE_VERSION));
+    match topic {
+        "" => return false,
+        DEFAULT_DEAD_LETTER_TOPIC => return level >= 2 || !has_brokers_of_kafka(core),
+        _ => {}
+    }
     let warn_at = &core.letter_writers.level_warning_at;
     if level < 2 && core.rt.now() >= warn_at.get() {
         warn_at.set(core.rt.now() + LEVEL_WARNING_INTERVAL);
@@ -55,6 +61,12 @@ fn allows_dead_letters(core: &ShareCore, group: &str) -> bool {
         );
     }
     level >= 2
+}
+
+pub(super) fn has_brokers_of_kafka(core: &Core) -> bool {
+    core.with_image(|image| {
+        image.brokers().iter().any(|it| !it.features.contains_key(SERVES_ALL_GROUPS))
+    })
 }
 
 /// The settings are read again after every change of the metadata.

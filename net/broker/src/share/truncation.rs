@@ -9,10 +9,10 @@ use engine::ids::LeaderEpoch;
 use engine::partition::Partition;
 use net_core::calls::Failure;
 use net_core::error_codes::ToErrorCode;
-use replication::features::SERVES_ALL_GROUPS;
 use wire::error_code::ErrorCode;
 
 use super::owner::Owner;
+use super::settings::has_brokers_of_kafka;
 use super::store::only;
 use crate::coordinator::share_state;
 
@@ -35,7 +35,9 @@ impl Owner {
         let reached =
             stored.ranges.last().map_or(stored.start_offset, |it| it.last.saturating_add(1));
         let is_of_leader = epoch > 0 || summary.is_moved || !stored.ranges.is_empty();
-        let epoch = (is_of_leader && !self.has_brokers_of_kafka()).then_some(LeaderEpoch(epoch));
+        // Kafka's leaders keep storing their first epoch while they lead in later ones.
+        let epoch =
+            (is_of_leader && !has_brokers_of_kafka(&self.core)).then_some(LeaderEpoch(epoch));
         let (topic, lost_from) = {
             let log = self.log().map_err(Failure::bare)?;
             (log.topic().to_owned(), self.lost_from(&log, epoch, reached).map_err(Failure::bare)?)
@@ -73,13 +75,6 @@ impl Owner {
         let epoch = epoch.unwrap_or(LeaderEpoch(self.leader_epoch.0 - 1));
         let end = log.confirmed_epoch_end(epoch).map_err(|error| error.code())?;
         Ok(Some(end.map_or(log_end, |it| it.end.0)).filter(|end| *end < reached))
-    }
-
-    /// Kafka's leaders keep storing their first epoch while they lead in later ones.
-    fn has_brokers_of_kafka(&self) -> bool {
-        self.core.with_image(|image| {
-            image.brokers().iter().any(|it| !it.features.contains_key(SERVES_ALL_GROUPS))
-        })
     }
 }
 

@@ -96,7 +96,7 @@ impl Job<'_> {
                 format!("group {} has no {TOPIC_KEY}; use --from TOPIC", self.group)
             })?,
         };
-        let partitions: Vec<_> = groups.cluster().find(&from)?.every().collect();
+        let partitions = letter_partitions(groups.cluster(), &from)?;
         // Records that fail again during this run are left for the next.
         let ends = all_at(groups.cluster(), &partitions, LATEST)?;
         let mut replay = Replay {
@@ -123,6 +123,17 @@ impl Job<'_> {
 /// The dead-letter topic of a group, if it has one.
 pub fn topic_of(cluster: &mut Cluster, group: &str) -> Result<Option<String>> {
     setting(cluster, &Resource::Group(group.to_owned()), TOPIC_KEY)
+}
+
+/// The partitions of a dead-letter topic. The default topic has none before its first letter.
+pub fn letter_partitions(cluster: &mut Cluster, topic: &str) -> Result<Vec<TopicPartition>> {
+    let is_missing = |error: &_| code_of(error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    match cluster.find(topic) {
+        Err(error) if topic == config::DEFAULT_DEAD_LETTER_TOPIC && is_missing(&error) => {
+            Ok(Vec::new())
+        }
+        found => Ok(found?.every().collect()),
+    }
 }
 
 /// The share group whose start offsets say how far the letters of `group` are replayed.

@@ -14,7 +14,7 @@ use client::groups::Groups;
 use client::offsets::{EARLIEST, LATEST, all_at};
 use client::partitions::TopicPartition;
 use client::queue::replay::letter::{DeadLetterRecord, header};
-use client::queue::replay::{Job, Report, TOPIC_KEY, progress_group, topic_of};
+use client::queue::replay::{Job, Report, TOPIC_KEY, letter_partitions, progress_group, topic_of};
 use client::queue::{read, share_group};
 use client::registry::id_header;
 use hyper::StatusCode;
@@ -121,7 +121,7 @@ fn create_command(request: &Request<'_>, topic: &str) -> String {
 }
 
 fn extents(groups: &mut Groups, topic: &str) -> Result<Extents> {
-    let partitions: Vec<_> = groups.cluster().find(topic)?.every().collect();
+    let partitions = letter_partitions(groups.cluster(), topic)?;
     let starts = all_at(groups.cluster(), &partitions, EARLIEST)?;
     let ends = all_at(groups.cluster(), &partitions, LATEST)?;
     let extent = |(at, end): (TopicPartition, i64)| {

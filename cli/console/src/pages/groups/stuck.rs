@@ -246,8 +246,8 @@ const NOT_REPORTED: &str =
     "Apache Kafka and older releases of Odradek do not report who holds a record.";
 const RELEASED: &str =
     "The records are delivered again at once, even if a member is still working on them.";
-const REJECTED: &str = "The records are never delivered again. They become dead letters only if the \
-    group has a topic for those.";
+const REJECTED: &str = "The records are never delivered again. They become dead letters, unless the \
+    group has switched those off.";
 
 #[cfg(test)]
 mod tests {

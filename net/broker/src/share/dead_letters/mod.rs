@@ -17,6 +17,7 @@ mod target;
 use std::cell::Cell;
 use std::time::Duration;
 
+use config::DEFAULT_DEAD_LETTER_TOPIC;
 use coordinator::share_partition::DeadLetter;
 use engine::rt::Instant;
 use engine::waiters::Waiters;
@@ -92,17 +93,23 @@ async fn write(owner: &Owner, due: &[DeadLetter]) -> Result<i64, Failure> {
     if config.dead_letter_topic.is_empty() {
         let records: i64 = due.iter().map(|range| range.last - range.first + 1).sum();
         owner.warn(format_args!(
-            "archived {} without dead letters, because the group no longer has \
-             errors.deadletterqueue.topic.name",
+            "archived {} without dead letters, because the group's \
+             errors.deadletterqueue.topic.name is empty now",
             lean::count(records, "record", "records")
         ));
         return Ok(i64::MAX);
     }
     let target = Target::find(&owner.core, &config.dead_letter_topic, owner.key.partition).await?;
+    let is_shared = *target.name == *DEFAULT_DEAD_LETTER_TOPIC;
+    // A group that reads the shared topic could otherwise fail on its own letters for ever.
+    if is_shared && target.key.topic == owner.key.topic {
+        return Ok(i64::MAX);
+    }
     let _turn = owner.core.letter_writers.turn().await;
     let mut limits = Limits {
         bytes: target.bytes_max.min(BATCH_BYTES),
-        copies: config.dead_letter_copy_enable,
+        // Readers of the shared topic need no permission on the records' topics.
+        copies: config.dead_letter_copy_enable && !is_shared,
         is_too_large: false,
     };
     loop {

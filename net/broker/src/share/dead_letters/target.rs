@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::DEFAULT_DEAD_LETTER_TOPIC;
 use engine::ids::{BrokerId, PartitionId};
 use net_core::calls::Failure;
 use net_core::core::size;
@@ -32,14 +33,16 @@ impl Target {
         };
         let config = core.config();
         let prefix = &config.share().dead_letter_topic_prefix;
-        if !name.starts_with(prefix) || name.starts_with("__") {
+        let is_default = name == DEFAULT_DEAD_LETTER_TOPIC;
+        if !is_default && (!name.starts_with(prefix) || name.starts_with("__")) {
             return Err(unfit(format!(
                 "is internal, or does not begin with `{prefix}`; change the group's \
                  errors.deadletterqueue.topic.name or the brokers' \
                  errors.deadletterqueue.topic.name.prefix"
             )));
         }
-        if config.share().dead_letter_auto_create && core.image().topics().named(name).is_none() {
+        let may_create = is_default || config.share().dead_letter_auto_create;
+        if may_create && core.image().topics().named(name).is_none() {
             let created = core.broker.create_topic(new_topic(name)).await;
             created.map_err(|failure| unfit(format!("cannot be created: {failure}")))?;
         }
@@ -51,7 +54,7 @@ impl Target {
             )));
         };
         let of_topic = image.configs().of_topic(&config, name);
-        if !of_topic.dead_letters_enable {
+        if !is_default && !of_topic.dead_letters_enable {
             return Err(unfit(format!("does not accept dead letters; set its {ENABLE}=true")));
         }
         let count = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);

@@ -1,6 +1,7 @@
 //! Tests of ShareFetch and ShareAcknowledge with raw requests.
 
 mod dead_letters;
+mod defaults;
 mod deliveries;
 mod faults;
 mod late_writes;
@@ -23,8 +24,22 @@ use crate::testing::{Client, Whole};
 const SECOND: Duration = Duration::from_secs(1);
 const ONE_COORDINATOR: &str = "share.coordinator.state.topic.num.partitions=1";
 
-/// A node with the topic `t`, which the group `g` has never read.
+/// A node with the topic `t`, which the group `g` has never read. Like Kafka's groups, it has neither a backoff nor
+/// dead letters, unless `keys` say so.
 fn queue(cores: usize, partitions: i32, settings: &[&str], keys: &'static [(&str, &str)]) -> Whole {
+    const PLAIN: [(&str, &str); 2] =
+        [("odradek.share.retry.backoff.ms", "0"), ("errors.deadletterqueue.topic.name", "")];
+    let plain = PLAIN.iter().filter(|(name, _)| keys.iter().all(|it| it.0 != *name));
+    queue_with(cores, partitions, settings, plain.chain(keys).copied().collect())
+}
+
+/// Like [`queue`], where the group's other keys have their defaults.
+fn queue_with(
+    cores: usize,
+    partitions: i32,
+    settings: &[&str],
+    keys: Vec<(&'static str, &'static str)>,
+) -> Whole {
     // The records have old timestamps, and some tests outlast a retention check.
     let node =
         Whole::start(1, cores, &[&[ONE_COORDINATOR, "log.retention.ms=-1"], settings].concat());
@@ -33,7 +48,7 @@ fn queue(cores: usize, partitions: i32, settings: &[&str], keys: &'static [(&str
         assert_eq!(client.create("t", partitions, &[]).await, ErrorCode::NONE);
         configure(&mut client, &[("share.auto.offset.reset", "earliest")]).await;
         if !keys.is_empty() {
-            configure(&mut client, keys).await;
+            configure(&mut client, &keys).await;
         }
         initialize(&rt, &[addr], partitions, (1, -1)).await;
     });

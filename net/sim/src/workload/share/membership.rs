@@ -124,6 +124,7 @@ impl Client {
         let configs = vec![
             set("share.auto.offset.reset", "earliest"),
             set("odradek.share.retry.backoff.ms", backoff.as_str()),
+            set("errors.deadletterqueue.topic.name", ""),
         ];
         let group = AlterConfigsResource {
             resource_type: GROUP_RESOURCE,
