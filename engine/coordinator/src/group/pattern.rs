@@ -1,9 +1,7 @@
 //! Subscriptions by RE2-style regular expression. Matching time grows only with the length of the
-//! topic name, whatever the expression.
+//! topic name, whatever the expression. Compiling and matching can still take long, so no core may do either.
 
 use regex::bytes::{Regex, RegexBuilder};
-
-use super::GroupError;
 
 /// A compiled subscription expression. It must match the whole topic name.
 #[derive(Clone, Debug)]
@@ -22,11 +20,14 @@ impl Pattern {
         let text = unquoted(text);
         // Compile the pattern alone first, so that unbalanced parentheses cannot escape the anchoring group.
         let whole = |unicode| {
-            compile(&text, unicode).and_then(|_| compile(&format!(r"\A(?:{text})\z"), unicode))
+            if unicode || sets_flag(&text, 'u') {
+                check_classes(&text)?;
+            }
+            let anchored = |_| compile(&format!(r"\A(?:{text})\z"), unicode);
+            compile(&text, unicode).and_then(anchored).map_err(|error| PatternError::of(&error))
         };
         // Classes such as \w are ASCII as in RE2; others, such as \pL, need all of Unicode.
-        let compiled = whole(false).or_else(|_| whole(true));
-        compiled.map(Self).map_err(|error| PatternError::of(&error))
+        whole(false).or_else(|_| whole(true)).map(Self)
     }
 
     /// Whether the expression matches the topic name.
@@ -52,10 +53,29 @@ impl PatternError {
     }
 }
 
-impl From<PatternError> for GroupError {
-    fn from(_: PatternError) -> Self {
-        Self::InvalidPattern
+/// Limits the work on Unicode's classes, which is done before the limit on the compiled size applies. To ignore
+/// case, the compiler visits every character of each class. The count errs on the high side.
+fn check_classes(text: &str) -> Result<(), PatternError> {
+    let count = |starts: &[&str]| starts.iter().map(|it| text.matches(it).count()).sum::<usize>();
+    let named = count(&[r"\p", r"\P", r"\w", r"\W", r"\d", r"\D", r"\s", r"\S"]);
+    let (classes, limit, remedy) = match sets_flag(text, 'i') {
+        true => (named + count(&["[", "&&", "--", "~~"]), FOLDED_CLASSES_MAX, "do not ignore case"),
+        false => (named, CLASSES_MAX, "use fewer"),
+    };
+    if classes <= limit {
+        return Ok(());
     }
+    Err(PatternError(format!(
+        "it needs Unicode and has {classes} character classes, and the limit is {limit}; {remedy}"
+    )))
+}
+
+/// Whether the text may set or clear the flag, as `(?i)` and `(?s-i:…)` do for `i`.
+fn sets_flag(text: &str, flag: char) -> bool {
+    text.split('?').skip(1).any(|rest| {
+        let end = rest.find(|it: char| !"imsxuUR-".contains(it)).unwrap_or(rest.len());
+        rest[..end].contains(flag) && rest[end..].starts_with([')', ':'])
+    })
 }
 
 fn compile(text: &str, unicode: bool) -> Result<Regex, regex::Error> {
@@ -92,6 +112,9 @@ fn unquoted(text: &str) -> String {
 
 /// The maximum length of an expression: enough for some hundred topic names.
 const TEXT_LEN_MAX: usize = 32_000;
+const CLASSES_MAX: usize = 1000;
+/// Each may have a million characters.
+const FOLDED_CLASSES_MAX: usize = 16;
 /// The maximum size of a compiled expression. Real ones take a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
@@ -138,6 +161,19 @@ mod tests {
         for bomb in bombs {
             assert!(Pattern::new(bomb).is_err());
         }
+    }
+
+    #[test]
+    fn only_a_few_of_unicodes_classes_may_ignore_case() {
+        for class in [r"\p{Any}", r"[\x{100}-\x{10FFFF}]", r"[^é]"] {
+            for flags in ["(?i)", "(?ui)", "(?x)( ?s-m:a)( ?i)"] {
+                let error = Pattern::new(&(flags.to_owned() + &class.repeat(40))).expect_err(class);
+                assert!(error.to_string().contains("40 character classes, and the limit is 16"));
+            }
+        }
+        assert!(Pattern::new(&r"\pL{0}".repeat(CLASSES_MAX + 1)).is_err());
+        assert!(matches(r"(?i)ä\p{Lu}", "Äb"));
+        assert!(matches(&("(?i)".to_owned() + &r"[a-z]\d".repeat(40)), &"A1".repeat(40)));
     }
 
     #[test]

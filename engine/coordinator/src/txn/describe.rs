@@ -4,7 +4,6 @@ use std::ops::Bound;
 
 use super::metadata::Metadata;
 use super::{CurrentTime, Partitions, Producer, Shard, TxnError, TxnState};
-use crate::group::Pattern;
 use crate::memory::MemoryUsers;
 
 /// A transactional id and its newest transaction.
@@ -43,8 +42,6 @@ pub struct Filter {
     pub states: Vec<TxnState>,
     /// Only transactions that have been open for longer than this; a negative value allows all.
     pub open_for_ms: Option<i64>,
-    /// Only transactional ids that match this expression as a whole.
-    pub pattern: Option<Pattern>,
 }
 
 impl MemoryUsers for Shard {
@@ -92,7 +89,7 @@ impl Shard {
         filter: &'a Filter,
     ) -> impl Iterator<Item = TransactionListing> + 'a {
         let known = self.ids.iter().filter(|(_, known)| !known.metadata.is_none());
-        let allowed = known.filter(move |(id, known)| filter.allows(now, id, &known.metadata));
+        let allowed = known.filter(move |(_, known)| filter.allows(now, &known.metadata));
         allowed.map(|(id, known)| TransactionListing {
             id: id.to_string(),
             producer_id: known.metadata.producer.id,
@@ -102,11 +99,10 @@ impl Shard {
 }
 
 impl Filter {
-    fn allows(&self, now: CurrentTime, id: &str, metadata: &Metadata) -> bool {
+    fn allows(&self, now: CurrentTime, metadata: &Metadata) -> bool {
         let open_ms = now.wall_ms.saturating_sub(metadata.start_ms);
         (self.producer_ids.is_empty() || self.producer_ids.contains(&metadata.producer.id))
             && (self.states.is_empty() || self.states.contains(&metadata.state))
             && self.open_for_ms.is_none_or(|min| min < 0 || open_ms > min)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
     }
 }

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use coordinator::group::{ConsumerHeartbeat, GroupError, Pattern, Response};
+use coordinator::group::{ConsumerHeartbeat, GroupError, Response};
 use net_core::calls::groups::{ConsumerHeartbeatCall, ConsumerHeartbeatOutcome};
 use net_core::conn::reply::Reply;
 use net_core::core::{Core, Serve};
@@ -62,11 +62,29 @@ async fn beat(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerH
     if request.subscribed_topic_names.iter().flatten().any(hidden) {
         return Err(Failure::bare(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
-    let call = ConsumerHeartbeatCall { shard, beat: Box::new(read(cx, request)) };
-    cx.call(core, call).await.unwrap_or(Err(Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE)))
+    let pattern = request.subscribed_topic_regex.unwrap_or_default();
+    let invalid = match pattern {
+        "" => None,
+        _ => Box::pin(cx.core.coordinator.compile(pattern)).await.err(),
+    };
+    let beat = Box::new(read(cx, request, invalid.is_some()));
+    let outcome = cx.call(core, ConsumerHeartbeatCall { shard, beat }).await;
+    match (outcome.unwrap_or(Err(Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE))), invalid) {
+        (Err(failure), Some(why)) if failure.code == ErrorCode::INVALID_REGULAR_EXPRESSION => {
+            let text = format!(
+                "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {why}."
+            );
+            Err(Failure::new(failure.code, text))
+        }
+        (outcome, _) => outcome,
+    }
 }
 
-fn read(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerHeartbeat {
+fn read(
+    cx: &Cx,
+    request: &ConsumerGroupHeartbeatRequest<'_>,
+    has_invalid_pattern: bool,
+) -> ConsumerHeartbeat {
     let text = |text: Option<&str>| text.map(str::to_owned);
     let member = match request.member_id {
         // Only in v0 does the broker generate the member id; from v1 on, members do.
@@ -86,6 +104,7 @@ fn read(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerHeartbe
             .as_ref()
             .map(|topics| topics.iter().map(str::to_owned).collect()),
         pattern: text(request.subscribed_topic_regex),
+        has_invalid_pattern,
         assignor: text(request.server_assignor),
         owned: request.topic_partitions.as_ref().map(|topics| {
             let topics = topics.iter();
@@ -117,16 +136,15 @@ impl Serve<ApiCore, ControlApis> for ConsumerHeartbeatCall {
                 |error: net_broker::coordinator::NoCoordinator| Failure::bare(error.code());
             let host = core.coordinator.groups.host(shard).map_err(unserved)?;
             let group = beat.group.clone();
-            let (assignor, pattern) = (beat.assignor.clone(), beat.pattern.clone());
+            let assignor = beat.assignor.clone();
             let outcome =
                 host.call(|shard, now, ticket| shard.consumer_heartbeat(now, ticket, *beat)).await;
             match outcome.map_err(unserved)? {
                 Response::Heartbeat(outcome) => outcome.map_err(|error| {
-                    let message = match (error, assignor, pattern) {
-                        (GroupError::UnsupportedAssignor, Some(assignor), _) => {
+                    let message = match (error, assignor) {
+                        (GroupError::UnsupportedAssignor, Some(assignor)) => {
                             not_supported(&core, &assignor)
                         }
-                        (GroupError::InvalidPattern, _, Some(pattern)) => not_valid(&pattern),
                         _ => error.message(&group),
                     };
                     Failure::new(error.code(), message)
@@ -140,9 +158,4 @@ impl Serve<ApiCore, ControlApis> for ConsumerHeartbeatCall {
 fn not_supported(core: &Core, assignor: &str) -> String {
     let known = core.config().group_consumer_assignors.join(", ");
     format!("ServerAssignor {assignor} is not supported. Supported assignors: {known}.")
-}
-
-fn not_valid(pattern: &str) -> String {
-    let why = Pattern::new(pattern).err().map(|why| format!(": {why}")).unwrap_or_default();
-    format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression{why}.")
 }

@@ -3,7 +3,6 @@
 
 use std::rc::Rc;
 
-use coordinator::group::Pattern;
 use coordinator::txn::{Filter, TxnState};
 use lean::{Sort, join_all};
 use net_broker::coordinator::NoCoordinator;
@@ -16,6 +15,7 @@ use wire::msg::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 
+use super::authz::{Operation, ResourceKind};
 use super::{ApiCore, Cx};
 use crate::ControlApis;
 
@@ -30,21 +30,12 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
             None => unknown.push(name),
         }
     }
-    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    if pattern.is_some_and(|pattern| Pattern::new(pattern).is_err()) {
-        return cx.reply(&ListTransactionsResponse {
-            throttle_time_ms,
-            error_code: ErrorCode::INVALID_REGULAR_EXPRESSION.into(),
-            ..ListTransactionsResponse::default()
-        });
-    }
     let no_state_matches = states.is_empty() && !request.state_filters.is_empty();
     let calls = cx.core.mesh.cores().filter(|_| !no_state_matches).map(|core| {
         let call = ListTxns {
             states: states.clone(),
             producer_ids: request.producer_id_filters.iter().collect(),
             open_for_ms: request.duration_filter,
-            pattern: pattern.map(str::to_owned),
         };
         cx.call(core, call)
     });
@@ -59,6 +50,16 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
         listed.clear();
     }
     listed.retain(|txn| cx.permits(&txn.id));
+    // A client that may describe no id gets none, whatever its pattern is.
+    if let Some(pattern) = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty())
+        && (!listed.is_empty() || cx.may_any(Operation::Describe, ResourceKind::TransactionalId))
+    {
+        let coordinator = &cx.core.coordinator;
+        (listed, code) = match coordinator.compile(pattern).await {
+            Ok(it) => (coordinator.matching(&it, listed.into_iter(), |txn| &txn.id).await, code),
+            Err(_) => (Vec::new(), ErrorCode::INVALID_REGULAR_EXPRESSION),
+        };
+    }
     listed.cold_sort_by(|a, b| a.id.cmp(&b.id));
     cx.claim(listed.len()).await;
     let states = listed.iter().map(|txn| TransactionState {
@@ -79,9 +80,8 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
 impl Serve<ApiCore, ControlApis> for ListTxns {
     fn serve(core: Rc<ApiCore>, requested: Self) -> impl Future<Output = TxnListings> + 'static {
         lean::boxed(async move {
-            let Self { states, producer_ids, open_for_ms, pattern } = requested;
-            let pattern = pattern.and_then(|pattern| Pattern::new(&pattern).ok());
-            let filter = Filter { producer_ids, states, open_for_ms: Some(open_for_ms), pattern };
+            let Self { states, producer_ids, open_for_ms } = requested;
+            let filter = Filter { producer_ids, states, open_for_ms: Some(open_for_ms) };
             let mut listed = Vec::new();
             for host in core.coordinator.transactions.all() {
                 match host.check_serving() {

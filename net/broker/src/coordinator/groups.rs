@@ -3,10 +3,11 @@
 
 use std::pin::pin;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use coordinator::group::{
-    ChangeShareState, GroupError, HostRequest, Pattern, Rebalance, ResolvePatterns, Response,
-    Shard, StateChange, TopicSource,
+    ChangeShareState, GroupError, HostRequest, Rebalance, ResolvePatterns, Response, Shard,
+    StateChange, TopicSource,
 };
 use coordinator::host::CurrentTime;
 use engine::rt::Pace;
@@ -154,6 +155,7 @@ async fn change_share_state(host: &Host, ChangeShareState { group, change }: Cha
 /// cannot look up its name, and then consumes nothing at all.
 async fn resolve(host: &Host, query: ResolvePatterns) {
     let ResolvePatterns { group, patterns, user, user_groups, client_host } = query;
+    let Some(core) = host.outside.core.upgrade() else { return };
     let image = host.outside.topics.image();
     let (authorizer, principal) = (host.outside.topics.authorizer(), Principal::user(&user));
     let groups = &image.acls().named_groups(user_groups.as_deref().unwrap_or_default());
@@ -176,21 +178,17 @@ async fn resolve(host: &Host, query: ResolvePatterns) {
         let mut topics = SortedSet::new();
         // An expression loaded from the log may be valid only in Kafka's syntax; it then
         // matches nothing.
-        if let Ok(matcher) = Pattern::new(&pattern) {
-            for (at, topic) in image.topics().iter().enumerate() {
-                if matcher.matches(&topic.name) && may_describe(&topic.name) {
-                    topics.insert(topic.name.to_string());
+        if let Ok(matcher) = core.compile(&pattern).await {
+            let names = image.topics().iter().map(|topic| Arc::clone(&topic.name));
+            let mut pace = host.rt.pace();
+            for name in core.matching(&matcher, names, |name| name).await {
+                if may_describe(&name) {
+                    topics.insert(name.to_string());
                 }
-                if at % TOPICS_A_TURN == TOPICS_A_TURN - 1 {
-                    host.rt.yield_now().await;
-                }
+                pace.visit(1).await;
             }
         }
         found.push((pattern, topics));
-        host.rt.yield_now().await;
     }
     host.with(|shard, now| shard.resolved(now, &group, version, found));
 }
-
-/// Topics to match before yielding to other tasks; this takes microseconds.
-const TOPICS_A_TURN: usize = 256;

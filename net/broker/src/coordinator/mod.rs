@@ -21,6 +21,7 @@ pub mod host;
 mod hosts;
 mod load;
 pub mod open_txns;
+mod patterns;
 pub mod records;
 mod replay;
 pub mod share_state;

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use engine::partition::Partition;
+use engine::waiters::FifoLock;
 use futures_util::future::LocalBoxFuture;
 use net_core::calls::broker::PublishedMetadata;
 use net_core::core::{Core, Layer};
@@ -25,6 +26,7 @@ pub struct CoordinatorCore {
     /// The share partitions whose state this core stores.
     pub share_states: ShareStates,
     pub(super) releases: Releases,
+    pub(super) pattern_turn: FifoLock,
 }
 
 impl CoordinatorCore {
@@ -37,6 +39,7 @@ impl CoordinatorCore {
             transactions: Transactions::new(node),
             share_states: ShareStates::default(),
             releases: Releases::default(),
+            pattern_turn: FifoLock::default(),
         });
         broker.set_coordinators(Rc::<Self>::downgrade(&core));
         core

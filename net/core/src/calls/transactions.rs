@@ -86,8 +86,6 @@ pub struct ListTxns {
     pub producer_ids: Vec<i64>,
     /// Only transactions open for longer than this many milliseconds; negative for all.
     pub open_for_ms: i64,
-    /// A valid regular expression that the ids must match.
-    pub pattern: Option<String>,
 }
 
 /// The matching transactions. An error while any shard is still loading.

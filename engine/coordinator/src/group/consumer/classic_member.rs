@@ -56,8 +56,14 @@ impl Consumer {
         let joined = protocols.clone();
         let profile = profile(request, protocols, subscription, &former);
         let rebalance_timeout = profile.rebalance_timeout();
-        let update =
-            MemberUpdate { identity, id: Rc::clone(&id), former, profile, owned: Some(owned) };
+        let update = MemberUpdate {
+            identity,
+            id: Rc::clone(&id),
+            has_invalid_pattern: false,
+            former,
+            profile,
+            owned: Some(owned),
+        };
         let advanced = self.advance(cx, update)?;
         let member = self.members.get_mut(&id).expect("it has just been admitted");
         member.join_by = None;

@@ -38,6 +38,8 @@ pub struct ConsumerHeartbeat {
     pub topics: Option<Vec<String>>,
     /// A regular expression for further subscribed topics; empty for none.
     pub pattern: Option<String>,
+    /// Whether `pattern` does not compile. The host finds that out, because it can take long.
+    pub has_invalid_pattern: bool,
     /// The member's preferred server-side assignor.
     pub assignor: Option<String>,
     /// The partitions that the member owns now.
@@ -77,6 +79,7 @@ pub(super) enum MemberIdentity {
 pub(super) struct MemberUpdate {
     pub(super) identity: MemberIdentity,
     pub(super) id: Rc<str>,
+    pub(super) has_invalid_pattern: bool,
     /// The member's previous metadata and subscription; the defaults for a new member.
     pub(super) former: Profile,
     pub(super) profile: Profile,
@@ -232,7 +235,15 @@ impl Consumer {
         let identity = self.identify(&heartbeat, owned.as_ref())?;
         let former = self.former(&identity);
         let profile = profile(&heartbeat, &former);
-        let update = MemberUpdate { identity, id: Rc::clone(&id), former, profile, owned };
+        let has_invalid_pattern = heartbeat.has_invalid_pattern;
+        let update = MemberUpdate {
+            identity,
+            id: Rc::clone(&id),
+            has_invalid_pattern,
+            former,
+            profile,
+            owned,
+        };
         let advanced = self.advance(cx, update)?;
         self.resolve_if_due(cx, &heartbeat);
         if let Err(error) = advanced.aimed {
@@ -309,8 +320,8 @@ impl Consumer {
         cx: &mut GroupCx<'_>,
         update: MemberUpdate,
     ) -> Result<Advanced, GroupError> {
-        let MemberUpdate { identity, id, former, profile, owned } = update;
-        let anew = self.judge(&former, &profile)?;
+        let MemberUpdate { identity, id, has_invalid_pattern, former, profile, owned } = update;
+        let anew = self.judge(&former, &profile, has_invalid_pattern)?;
         let changed = matches!(identity, MemberIdentity::New) || former != profile;
         if changed {
             match &identity {

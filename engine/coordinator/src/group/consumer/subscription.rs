@@ -10,7 +10,6 @@ use super::target::RECORD_BYTES;
 use super::{Consumer, ConsumerHeartbeat, GroupCx, Key, TopicSource};
 use crate::group::cause::RebalanceCause;
 use crate::group::out::{HostRequest, ResolvePatterns};
-use crate::group::pattern::Pattern;
 use crate::group::{CurrentTime, GroupError, Memory, Shard};
 use crate::memory::Charge;
 
@@ -135,14 +134,19 @@ impl Consumer {
     /// Whether a member's new profile requires a bump of the group epoch.
     ///
     /// # Errors
-    /// The regular expression is invalid.
-    pub(super) fn judge(&self, former: &Profile, profile: &Profile) -> Result<bool, GroupError> {
+    /// The regular expression is invalid, and new to the group. One from the log may be valid only for Kafka.
+    pub(super) fn judge(
+        &self,
+        former: &Profile,
+        profile: &Profile,
+        has_invalid_pattern: bool,
+    ) -> Result<bool, GroupError> {
         let mut anew = former.topics != profile.topics;
         if former.pattern != profile.pattern {
             let pattern = &profile.pattern;
             anew |= pattern.is_empty() || self.resolved.contains_key(pattern);
-            if !pattern.is_empty() && !self.patterns.contains_key(pattern) {
-                Pattern::new(pattern)?;
+            if has_invalid_pattern && !self.patterns.contains_key(pattern) {
+                return Err(GroupError::InvalidPattern);
             }
         }
         Ok(anew)

@@ -6,7 +6,9 @@ use super::*;
 type HeartbeatResult = Result<HeartbeatOutcome, GroupError>;
 
 impl World {
-    pub(super) fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> Ticket {
+    pub(super) fn send_heartbeat(&mut self, mut heartbeat: ConsumerHeartbeat) -> Ticket {
+        heartbeat.has_invalid_pattern =
+            heartbeat.pattern.iter().any(|it| Pattern::new(it).is_err());
         let ticket = self.ticket();
         self.shard.consumer_heartbeat(self.now, ticket, heartbeat);
         self.pump();

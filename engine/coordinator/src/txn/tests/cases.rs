@@ -218,8 +218,6 @@ fn transactions_are_listed_by_the_requested_filters() {
     assert_eq!(listed(Filter { producer_ids: vec![open.id], ..Filter::default() }), ["open-1"]);
     // An idle id has no start time and counts as old, as in Kafka.
     assert_eq!(listed(Filter { open_for_ms: Some(6_000), ..Filter::default() }), ["idle-1"]);
-    let pattern = crate::group::Pattern::new("open.*").ok();
-    assert_eq!(listed(Filter { pattern, ..Filter::default() }), ["open-1"]);
 }
 
 /// Commits a transaction in the last epoch, without writing its markers. Returns the producer
