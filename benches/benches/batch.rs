@@ -15,10 +15,6 @@ fn validation(c: &mut Criterion) {
     bench("plain/16x64KiB", batch::validate_plain(16, 64 << 10));
     for codec in Codec::ALL.into_iter().filter(|codec| *codec != Codec::None) {
         bench(
-            &format!("closed/{}/100x1KiB", codec.name()),
-            batch::validate_closed(codec, 100, 1024),
-        );
-        bench(
             &format!("opened/{}/100x1KiB", codec.name()),
             batch::validate_opened(codec, 100, 1024),
         );

@@ -73,14 +73,6 @@ choice! {
         WriteCache = "write-cache",
     }
 
-    /// `odradek.batch.validation`: how much of a compressed batch is validated before it is stored.
-    BatchValidation {
-        /// Its header and checksum only.
-        Header = "header",
-        /// Every record, as Kafka does.
-        Records = "records",
-    }
-
     /// `odradek.io`: the kernel interface that the cores use for disks and sockets.
     IoMode {
         /// io_uring where the machine allows it, and epoll otherwise.

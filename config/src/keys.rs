@@ -165,9 +165,6 @@ macro_rules! default {
     (Durability, $value:literal) => {
         $crate::table::DefaultValue::Text($value)
     };
-    (BatchValidation, $value:literal) => {
-        $crate::table::DefaultValue::Text($value)
-    };
     (IoMode, $value:literal) => {
         $crate::table::DefaultValue::Text($value)
     };
@@ -186,8 +183,7 @@ use default;
 /// The column types that a row can use.
 mod columns {
     pub(super) use crate::choice::{
-        BatchValidation, CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel,
-        TimestampType,
+        CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel, TimestampType,
     };
     pub(super) use crate::value::{
         Bool, Bytes, Count, Double, Int, IntBytes, IntMillis, LimitBytes, LimitMillis, List, Long,

@@ -70,8 +70,7 @@ mod topic;
 mod value;
 
 pub use choice::{
-    BatchValidation, CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel,
-    TimestampType,
+    CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel, TimestampType,
 };
 pub use connections::ListenerLimits;
 pub use describe::{DescribedConfig, DescribedSynonym};
@@ -81,7 +80,7 @@ pub use error::{
 };
 pub use file::is_properties;
 pub use group::{validate_group_change, validate_subscription};
-pub use keys::share::ShareAutoOffsetReset;
+pub use keys::share::{DEFAULT_DEAD_LETTER_TOPIC, ShareAutoOffsetReset};
 pub use keys::{
     GroupConfig, Settings, ShareBrokerConfig, ShareGroupConfig, StreamsBrokerConfig,
     StreamsGroupConfig, TopicConfig,

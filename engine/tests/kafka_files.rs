@@ -78,10 +78,8 @@ fn java_batches_are_read_and_stored_as_kafka_stores_them() {
     assert_eq!(codecs, Codec::ALL);
     for batch in &batches {
         assert_eq!(records(batch), three());
-        for open_compressed in [false, true] {
-            let options = ValidateOptions { now: T, open_compressed, ..ValidateOptions::default() };
-            assert_eq!(append(&as_sent(batch), batch, &options), batch.bytes());
-        }
+        let options = ValidateOptions { now: T, ..ValidateOptions::default() };
+        assert_eq!(append(&as_sent(batch), batch, &options), batch.bytes());
     }
 }
 
@@ -147,7 +145,7 @@ fn librdkafka_batches_are_read_and_stored_as_kafka_stores_them() {
         let expected = expected.map(|(k, v)| (Some(k.into()), Some(v.repeat(200).into())));
         assert_eq!(pairs, expected);
         let now = batch.max_timestamp;
-        let options = ValidateOptions { now, open_compressed: true, ..ValidateOptions::default() };
+        let options = ValidateOptions { now, ..ValidateOptions::default() };
         assert_eq!(append(&as_sent(batch), batch, &options), batch.bytes());
     }
 }

@@ -68,6 +68,10 @@ fn validating_sequencing_and_copying_allocates_nothing() {
     let mut scratch = Scratch::default();
     let mut log = vec![0; 1 << 20];
     let mut producers = ProducerStates::new(ProducerLimits::default(), Offset::ZERO);
+    // The decoders and their buffer are made once.
+    for codec in Codec::ALL {
+        validate(&batch(codec, 0), &ValidateOptions::default(), &mut scratch).expect("valid");
+    }
     // Only a producer's first batch allocates, for its state entry.
     let mut sequence = 0;
     for codec in [Codec::None].into_iter().chain(Codec::ALL) {

@@ -26,7 +26,6 @@ pub const CASES: &[Case] = &[
     case("validate/1x100B", || batch::validate_plain(1, 100)),
     case("validate/100x100B", || batch::validate_plain(100, 100)),
     case("validate/1MiB", || batch::validate_plain(16, 64 << 10)),
-    case("validate/lz4/closed", || batch::validate_closed(Codec::Lz4, 100, 100)),
     case("validate/lz4/opened", || batch::validate_opened(Codec::Lz4, 100, 100)),
     case("producer/next_batch", || producer::next_batch(100)),
     case("checksum/along-blocks/64KiB", || checksum::sum_along_blocks(64 << 10)),

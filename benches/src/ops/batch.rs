@@ -15,17 +15,10 @@ pub fn validate_plain(count: usize, value_bytes: usize) -> Op {
     validating(input::batch(count, value_bytes), ValidateOptions::default())
 }
 
-/// Validates a compressed batch without decompressing it: only its checksum and header.
-#[must_use]
-pub fn validate_closed(codec: Codec, count: usize, value_bytes: usize) -> Op {
-    validating(compressed(codec, count, value_bytes), ValidateOptions::default())
-}
-
 /// Validates a compressed batch by decompressing it and checking each record.
 #[must_use]
 pub fn validate_opened(codec: Codec, count: usize, value_bytes: usize) -> Op {
-    let options = ValidateOptions { open_compressed: true, ..ValidateOptions::default() };
-    validating(compressed(codec, count, value_bytes), options)
+    validating(compressed(codec, count, value_bytes), ValidateOptions::default())
 }
 
 fn compressed(codec: Codec, count: usize, value_bytes: usize) -> Vec<u8> {

@@ -5,8 +5,8 @@
 //! and a group's value is checked against the table of limits in `config::group`.
 
 use super::keys;
-use super::topic::{GROWS_BY_STEPS, HOUR_MS, MINUTE_MS};
-use crate::choice::{BatchValidation, CleanupPolicy, CompressionType, Durability, TimestampType};
+use super::topic::{ALWAYS_VALIDATED, GROWS_BY_STEPS, HOUR_MS, MINUTE_MS, VALIDATIONS};
+use crate::choice::{CleanupPolicy, CompressionType, Durability, TimestampType};
 use crate::table::Synonym;
 
 keys! {
@@ -97,8 +97,8 @@ keys! {
             "Default of `message.timestamp.before.max.ms`.";
         "log.message.timestamp.after.max.ms": Millis = 3_600_000, min(0), dynamic,
             "Default of `message.timestamp.after.max.ms`.";
-        "odradek.batch.validation": BatchValidation = "header", one_of(BatchValidation::NAMES),
-            dynamic,
+        "odradek.batch.validation": Text = "records", one_of(VALIDATIONS), dynamic,
+            inert(ALWAYS_VALIDATED),
             "Default of the topic key of the same name.";
     }
 

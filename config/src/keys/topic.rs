@@ -1,7 +1,7 @@
 //! Topic keys. A broker key that is listed as a synonym provides the cluster's default.
 
 use super::keys;
-use crate::choice::{BatchValidation, CleanupPolicy, CompressionType, Durability, TimestampType};
+use crate::choice::{CleanupPolicy, CompressionType, Durability, TimestampType};
 use crate::error::Problem;
 use crate::schema_validation::{SchemaValidation, SubjectStrategy};
 use crate::table::Synonym;
@@ -85,13 +85,11 @@ keys! {
     "Records" {
         "max.message.bytes" max_message_bytes: IntBytes = 1_048_588, min(0),
             from(&[Synonym::same("message.max.bytes")]),
-            "Largest record batch that is accepted, measured as stored. A batch that must be \
-             decompressed, for a compacted topic or for recompression, may expand to eight times \
-             this size or to 32 MiB, whichever is larger.";
+            "Largest record batch that is accepted, measured as stored. A compressed batch may \
+             expand to eight times this size or to 32 MiB, whichever is larger.";
         "max.decompressed.message.bytes" max_decompressed_message_bytes: IntBytes = 2_147_483_639,
             range(1, 2_147_483_639), from(&[Synonym::same("max.decompressed.message.bytes")]),
-            "Largest record that is accepted in a compressed batch, measured after decompression. \
-             With less than the default, the broker decompresses every produced batch.";
+            "Largest record that is accepted in a compressed batch, measured after decompression.";
         "compression.type" compression_type: CompressionType = "producer",
             one_of(CompressionType::NAMES), from(&[Synonym::same("compression.type")]),
             "Compression of stored batches: `producer` keeps the producer's codec, and any other \
@@ -115,12 +113,6 @@ keys! {
         "message.timestamp.after.max.ms" message_timestamp_after_max_ms: Millis = 3_600_000,
             min(0), from(&[Synonym::same("log.message.timestamp.after.max.ms")]),
             "How far a producer's timestamp may be ahead of the broker's clock.";
-        "odradek.batch.validation" odradek_batch_validation: BatchValidation = "header",
-            one_of(BatchValidation::NAMES), from(&[Synonym::same("odradek.batch.validation")]),
-            "Whether a compressed batch is decompressed to validate every record (`records`, as \
-             Kafka does), or only its header and checksum are validated (`header`). With \
-             `header`, the broker trusts a recent timestamp in the batch header, and such a batch \
-             that cannot be decompressed causes an error for consumers instead of for its producer.";
     }
 
     "Durability" {
@@ -201,13 +193,13 @@ keys! {
     "Schema validation" {
         "confluent.key.schema.validation": Bool = false,
             "Whether every key that is not null must carry the id of a schema that is registered under its \
-             subject. The broker then decompresses every produced batch.";
+             subject.";
         "confluent.key.subject.name.strategy": Text = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
             checked(strategy, STRATEGIES),
             "How the subject of a key is named: `TOPIC-key`, the full name of its record type, or `TOPIC-NAME`.";
         "confluent.value.schema.validation": Bool = false,
             "Whether every value that is not null must carry the id of a schema that is registered under its \
-             subject. The broker then decompresses every produced batch.";
+             subject.";
         "confluent.value.subject.name.strategy": Text = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
             checked(strategy, STRATEGIES),
             "How the subject of a value is named: `TOPIC-value`, the full name of its record type, or `TOPIC-NAME`.";
@@ -225,6 +217,9 @@ keys! {
         "internal.segment.bytes": IntBytes, min(1),
             "Overrides `segment.bytes`, and may be below 1 MiB. It is meant for tests. A batch \
              that is larger than a segment is rejected.";
+        "odradek.batch.validation": Text = "records", one_of(VALIDATIONS),
+            from(&[Synonym::same("odradek.batch.validation")]), inert(ALWAYS_VALIDATED),
+            "How much of a compressed batch is validated.";
         "message.downconversion.enable": Bool = true, inert(REMOVED),
             "Whether records are converted for consumers older than Kafka 0.11.";
         "message.format.version": Text = "3.0-IV1", inert(REMOVED),
@@ -239,6 +234,8 @@ const REMOVED: &str = "removed in Kafka 4.0";
 pub(super) const MINUTE_MS: i64 = 60_000;
 pub(super) const HOUR_MS: i64 = 3_600_000;
 
+pub(super) const VALIDATIONS: &[&str] = &["header", "records"];
+pub(super) const ALWAYS_VALIDATED: &str = "every record of every batch is validated";
 pub(super) const GROWS_BY_STEPS: &str = "segment files grow in steps of at most 8 MiB";
 const REPLICA_LIST: &str = "`*`, or a list of `partition:broker`";
 const STRATEGIES: &str =

@@ -31,7 +31,7 @@ pub struct Topic<'a> {
     pub validation: SchemaValidation,
 }
 
-/// Visits the prefix of each key and value that is not null, in order. Each call decompresses the batch.
+/// Visits the prefix of each key and value that is not null, in order. Each call may decompress the batch.
 pub type EachPrefix<'a> = &'a dyn Fn(Visitor<'_>);
 
 /// Takes a record's index in its batch, `is_key`, and a prefix.

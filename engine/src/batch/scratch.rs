@@ -9,6 +9,8 @@ use crate::compress::{Codec, Codecs, DecompressError};
 pub struct Scratch {
     codecs: Codecs,
     opened: Vec<u8>,
+    /// How much the last decompression has produced. A failure counts as its limit.
+    last_bytes: usize,
 }
 
 impl Scratch {
@@ -50,9 +52,16 @@ impl Scratch {
         limit: usize,
     ) -> Result<(&[u8], &mut Codecs), DecompressError> {
         self.trim();
-        let Self { codecs, opened } = self;
-        codecs.decompress(codec, payload, limit, opened)?;
-        Ok((opened, codecs))
+        let Self { codecs, opened, last_bytes } = self;
+        *last_bytes = limit;
+        *last_bytes = codecs.decompress_into(codec, payload, limit, opened)?;
+        Ok((&opened[..*last_bytes], codecs))
+    }
+
+    /// Runs `work`, and also returns the bytes of the batch that it has decompressed, if any.
+    pub(crate) fn measure<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> (T, usize) {
+        self.last_bytes = 0;
+        (work(self), self.last_bytes)
     }
 }
 

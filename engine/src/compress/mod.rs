@@ -2,18 +2,18 @@
 //!
 //! Everything here works on whole payloads: a batch is bounded by `max.message.bytes`, and its
 //! decompressed size by the caller's limit. Decompression grows its output in steps and stops at
-//! the limit, so a bomb costs at most the limit plus a codec's fixed state (gzip 48 KiB, lz4 two
-//! blocks of at most 4 MiB, zstd 160 KiB; a zstd window never costs anything, because the output
-//! itself is the window).
+//! the limit, so a bomb costs at most the limit plus a codec's fixed state (gzip 48 KiB, zstd 160 KiB).
+//! Each decoder writes straight into the output, which also serves as its window.
 //!
 //! A [`Codecs`] keeps the reusable state; one per core is enough.
 
+mod gzip;
 mod lz4;
 mod snappy;
 mod zstd;
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
@@ -163,6 +163,7 @@ pub enum DecompressError {
 /// Reusable codec contexts, which are expensive to create. Owned by one core.
 #[derive(Default)]
 pub struct Codecs {
+    gzip: gzip::Decoder,
     zstd: zstd::Contexts,
 }
 
@@ -178,20 +179,31 @@ impl Codecs {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), DecompressError> {
-        out.clear();
+        let len = self.decompress_into(codec, payload, limit, out);
+        out.truncate(len.as_ref().map_or(0, |len| *len));
+        len.map(drop)
+    }
+
+    /// Decompresses `payload` into the start of `buffer`, and returns the size. The buffer only grows, so one
+    /// that is reused need not be zeroed again.
+    pub(crate) fn decompress_into(
+        &mut self,
+        codec: Codec,
+        payload: &[u8],
+        limit: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Result<usize, DecompressError> {
+        let out = &mut Output { buffer, len: 0, limit };
         let outcome = match codec {
-            Codec::None => read_bounded(payload, limit, out),
-            Codec::Gzip => read_bounded(flate2::bufread::MultiGzDecoder::new(payload), limit, out),
-            Codec::Snappy => snappy::decompress(payload, limit, out),
-            Codec::Lz4 => read_bounded(lz4_flex::frame::FrameDecoder::new(payload), limit, out),
-            Codec::Zstd => self.zstd.decompress(payload, limit, out),
+            Codec::None => out.append(payload),
+            Codec::Gzip => self.gzip.decompress(payload, out),
+            Codec::Snappy => snappy::decompress(payload, out),
+            Codec::Lz4 => lz4::decompress(payload, out),
+            Codec::Zstd => self.zstd.decompress(payload, out),
         };
-        outcome.map_err(|failure| {
-            out.clear();
-            match failure {
-                CodecError::TooLarge => DecompressError::TooLarge { codec, limit },
-                CodecError::Broken(reason) => DecompressError::Broken { codec, reason },
-            }
+        outcome.map(|()| out.len).map_err(|failure| match failure {
+            CodecError::TooLarge => DecompressError::TooLarge { codec, limit },
+            CodecError::Broken(reason) => DecompressError::Broken { codec, reason },
         })
     }
 
@@ -199,18 +211,23 @@ impl Codecs {
     pub fn compress(&mut self, to: Compression, payload: &[u8], out: &mut Vec<u8>) {
         match to.codec {
             Codec::None => out.extend_from_slice(payload),
-            Codec::Gzip => {
-                let level = to.level.and_then(|level| u32::try_from(level).ok());
-                let level = level.map_or_else(Default::default, flate2::Compression::new);
-                let mut encoder = flate2::write::GzEncoder::new(out, level);
-                let written = encoder.write_all(payload).and_then(|()| encoder.try_finish());
-                written.expect("a Vec takes every byte");
-            }
+            Codec::Gzip => gzip::compress(to.level, payload, out),
             Codec::Snappy => snappy::compress(payload, out),
             Codec::Lz4 => lz4::compress(payload, out),
             Codec::Zstd => self.zstd.compress(to.level, payload, out),
         }
     }
+}
+
+/// Rejects the forms of a codec that we can decompress, but Kafka and its consumers cannot.
+pub(crate) fn check_portable(codec: Codec, payload: &[u8]) -> Result<(), DecompressError> {
+    let problem = match codec {
+        Codec::Lz4 => lz4::unportable(payload),
+        Codec::Zstd => zstd::unportable(payload),
+        Codec::None | Codec::Gzip | Codec::Snappy => None,
+    };
+    problem
+        .map_or(Ok(()), |why| Err(DecompressError::Broken { codec, reason: io::Error::other(why) }))
 }
 
 impl fmt::Debug for Codecs {
@@ -236,29 +253,58 @@ fn broken(reason: &'static str) -> CodecError {
     CodecError::Broken(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
-/// Reads `source` to its end into `out`, which doubles in size up to `limit`. Fails if `source`
-/// yields more than that.
-fn read_bounded(mut source: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), CodecError> {
-    let mut filled = 0;
-    loop {
-        if filled == out.len() {
-            if filled == limit {
-                let more = source.read(&mut [0])?;
-                return if more == 0 { Ok(()) } else { Err(CodecError::TooLarge) };
-            }
-            let grown = (filled * 2).max(FIRST_STEP_BYTES).min(limit);
-            out.reserve_exact(grown - filled);
-            out.resize(grown, 0);
+/// Where a decoder writes. The first `len` bytes of the buffer are its output so far.
+struct Output<'a> {
+    buffer: &'a mut Vec<u8>,
+    len: usize,
+    limit: usize,
+}
+
+impl Output<'_> {
+    /// The room after the output. It has at least `wanted` bytes, unless the limit leaves fewer.
+    fn room(&mut self, wanted: usize) -> &mut [u8] {
+        let (had, end) = (self.buffer.len(), self.len.saturating_add(wanted).min(self.limit));
+        if had < end {
+            let grown = end.max(2 * had).max(FIRST_STEP_BYTES).min(self.limit);
+            self.buffer.reserve_exact(grown - had);
+            self.buffer.resize(grown, 0);
         }
-        match source.read(&mut out[filled..])? {
-            0 => {
-                out.truncate(filled);
-                return Ok(());
+        let end = self.buffer.len().min(self.limit);
+        &mut self.buffer[self.len..end]
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), CodecError> {
+        let room = self.room(bytes.len()).get_mut(..bytes.len()).ok_or(CodecError::TooLarge)?;
+        room.copy_from_slice(bytes);
+        self.len += bytes.len();
+        Ok(())
+    }
+
+    /// Runs a decoder that cannot resume. It returns the size that it wrote, or `None` if the room is too
+    /// small. The room then grows fourfold, so all tries together decode less than 2.5 times the limit.
+    fn fill(
+        &mut self,
+        mut guess: usize,
+        mut decode: impl FnMut(&mut [u8]) -> Result<Option<usize>, CodecError>,
+    ) -> Result<(), CodecError> {
+        let left = self.limit - self.len;
+        loop {
+            let room = self.room(guess.max(1));
+            let size = room.len();
+            match decode(room)? {
+                Some(written) => {
+                    self.len += written;
+                    return Ok(());
+                }
+                None if size == left => return Err(CodecError::TooLarge),
+                None => guess = size.saturating_mul(4),
             }
-            read => filled += read,
         }
     }
 }
+
+/// The first guess of the compression ratio, where a payload does not declare its size.
+const GUESS: usize = 8;
 
 /// The initial size of the output buffer: that of a typical producer batch.
 const FIRST_STEP_BYTES: usize = 64 * 1024;

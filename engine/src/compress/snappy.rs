@@ -5,16 +5,12 @@
 //! concatenated. snappy-java reads raw payloads too, so both shapes are understood everywhere;
 //! we write the framed one, as Kafka's broker does.
 
-use super::{CodecError, broken};
+use super::{CodecError, Output, broken};
 
-pub(super) fn decompress(
-    payload: &[u8],
-    limit: usize,
-    out: &mut Vec<u8>,
-) -> Result<(), CodecError> {
+pub(super) fn decompress(payload: &[u8], out: &mut Output<'_>) -> Result<(), CodecError> {
     let mut decoder = snap::raw::Decoder::new();
     if !payload.starts_with(MAGIC) {
-        return block(&mut decoder, payload, limit, out);
+        return block(&mut decoder, payload, out);
     }
     let mut rest = payload;
     while !rest.is_empty() {
@@ -28,7 +24,7 @@ pub(super) fn decompress(
         let len = len.map_err(|_| broken("negative block length"))?;
         let (raw, after) =
             after.split_at_checked(len).ok_or_else(|| broken("truncated inside a block"))?;
-        block(&mut decoder, raw, limit, out)?;
+        block(&mut decoder, raw, out)?;
         rest = after;
     }
     Ok(())
@@ -48,27 +44,25 @@ pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Appends one raw block to `out`, which may hold `limit` bytes in all.
+/// Appends one raw block to `out`.
 fn block(
     decoder: &mut snap::raw::Decoder,
     raw: &[u8],
-    limit: usize,
-    out: &mut Vec<u8>,
+    out: &mut Output<'_>,
 ) -> Result<(), CodecError> {
     let invalid =
         |error| CodecError::Broken(std::io::Error::new(std::io::ErrorKind::InvalidData, error));
     let plain_len = snap::raw::decompress_len(raw).map_err(invalid)?;
-    if plain_len > limit - out.len() {
+    if plain_len > out.limit - out.len {
         return Err(CodecError::TooLarge);
     }
     // Reject an impossible length before allocating memory for it.
     if plain_len / EXPANSION_MAX > raw.len() {
         return Err(broken("the declared length is more than the block can decompress to"));
     }
-    let start = out.len();
-    out.resize(start + plain_len, 0);
-    let written = decoder.decompress(raw, &mut out[start..]).map_err(invalid)?;
-    out.truncate(start + written);
+    let written =
+        decoder.decompress(raw, &mut out.room(plain_len)[..plain_len]).map_err(invalid)?;
+    out.len += written;
     Ok(())
 }
 

@@ -1,3 +1,5 @@
+use std::io::Write;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -144,6 +146,50 @@ fn gzip_members_may_follow_one_another() {
     let two = pack(Compression::new(Codec::Gzip), b"second");
     let opened = open(Codec::Gzip, &[one, two].concat(), 100).expect("opens");
     assert_eq!(opened, b"first second");
+}
+
+#[test]
+fn gzip_headers_may_have_every_optional_field_and_checksums_count() {
+    let named = flate2::GzBuilder::new().extra(*b"x\0y").filename("name").comment("comment");
+    let mut encoder = named.write(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(b"text").expect("written");
+    let mut member = encoder.finish().expect("a member");
+    assert_eq!(open(Codec::Gzip, &member, 4).expect("opens"), b"text");
+    let header_bytes = 10 + 5 + 5 + 8;
+    member[3] |= 2;
+    let checksum = crc32fast::hash(&member[..header_bytes]).to_le_bytes();
+    let member = [&member[..header_bytes], &checksum[..2], &member[header_bytes..]].concat();
+    assert_eq!(open(Codec::Gzip, &member, 4).expect("opens"), b"text");
+    for at in (0..header_bytes + 2).chain(member.len() - 8..member.len()) {
+        let mut damaged = member.clone();
+        damaged[at] ^= 0x40;
+        assert!(open(Codec::Gzip, &damaged, 4).is_err(), "{at}");
+    }
+}
+
+#[test]
+fn lz4_opens_with_every_option_of_its_frames_and_checksums_count() {
+    use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+
+    let noise =
+        (0..70_000_u32).map(|it| (it.wrapping_mul(it).wrapping_mul(2_654_435_761) >> 24) as u8);
+    let plain: Vec<_> = noise.chain(sample(300_000)).collect();
+    for options in 0..32 {
+        let has = |bit: u8| options & 1 << bit != 0;
+        let info = FrameInfo::new()
+            .block_size(if has(0) { BlockSize::Max4MB } else { BlockSize::Max64KB })
+            .block_mode(if has(1) { BlockMode::Linked } else { BlockMode::Independent })
+            .content_size(has(2).then_some(plain.len() as u64))
+            .block_checksums(has(3))
+            .content_checksum(has(4));
+        let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+        encoder.write_all(&plain).expect("written");
+        let mut frame = encoder.finish().expect("a frame");
+        assert!(open(Codec::Lz4, &frame, plain.len()).expect("opens") == plain, "{options}");
+        assert_eq!(check_portable(Codec::Lz4, &frame).is_err(), has(1), "{options}");
+        frame[100] ^= 1;
+        assert!(!has(3) && !has(4) || open(Codec::Lz4, &frame, 1 << 20).is_err(), "{options}");
+    }
 }
 
 proptest! {

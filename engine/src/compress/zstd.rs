@@ -4,7 +4,7 @@
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 use zstd::zstd_safe::{self, CCtx, DCtx, ErrorCode};
 
-use super::{CodecError, FIRST_STEP_BYTES};
+use super::{CodecError, GUESS, Output};
 
 /// The zstd contexts, created at first use and kept: 160 KiB to decompress, about 1 MiB to compress
 /// at level 3.
@@ -18,34 +18,22 @@ impl Contexts {
     pub(super) fn decompress(
         &mut self,
         payload: &[u8],
-        limit: usize,
-        out: &mut Vec<u8>,
+        out: &mut Output<'_>,
     ) -> Result<(), CodecError> {
         let decoder = self.decoder.get_or_insert_with(DCtx::create);
-        // Streaming writers, such as Kafka's, omit the size. Then guess it, and quadruple the guess
-        // while it is too small: all tries together decode at most 4/3 of the limit.
+        // Streaming writers, such as Kafka's, omit the size.
         let declared = zstd_safe::get_frame_content_size(payload).ok().flatten();
-        let mut capacity = match declared.map(usize::try_from) {
-            Some(Ok(declared)) if declared > limit => return Err(CodecError::TooLarge),
+        let guess = match declared.map(usize::try_from) {
+            Some(Ok(declared)) if declared > out.limit => return Err(CodecError::TooLarge),
             // A false size in the header must not allocate memory that the frame cannot fill.
             Some(Ok(declared)) => declared.min(payload.len().saturating_mul(GUESS_MAX)),
             _ => payload.len().saturating_mul(GUESS),
         };
-        loop {
-            capacity = capacity.clamp(FIRST_STEP_BYTES.min(limit), limit);
-            out.clear();
-            out.reserve_exact(capacity);
-            match decoder.decompress(out, payload) {
-                Ok(len) if len > limit => return Err(CodecError::TooLarge),
-                Ok(_) => return Ok(()),
-                Err(code) if !is_too_small(code) => {
-                    let reason = zstd_safe::get_error_name(code);
-                    return Err(CodecError::Broken(std::io::Error::other(reason)));
-                }
-                Err(_) if out.capacity() >= limit => return Err(CodecError::TooLarge),
-                Err(_) => capacity = out.capacity().saturating_mul(4),
-            }
-        }
+        out.fill(guess, |room| match decoder.decompress(room, payload) {
+            Ok(written) => Ok(Some(written)),
+            Err(code) if is_too_small(code) => Ok(None),
+            Err(code) => Err(std::io::Error::other(zstd_safe::get_error_name(code)).into()),
+        })
     }
 
     pub(super) fn compress(&mut self, level: Option<i32>, payload: &[u8], out: &mut Vec<u8>) {
@@ -61,12 +49,29 @@ impl Contexts {
     }
 }
 
+/// Why Kafka's consumers cannot read the payload, apart from damage that decompression finds. They stream,
+/// and so need memory for the window that a frame declares.
+pub(super) fn unportable(mut payload: &[u8]) -> Option<&'static str> {
+    while !payload.is_empty() {
+        if let [0x28, 0xB5, 0x2F, 0xFD, flags, window, ..] = *payload
+            && flags & SINGLE_SEGMENT == 0
+            && window > WINDOW_MAX
+        {
+            return Some("a frame declares a window of more than 128 MiB");
+        }
+        payload = payload.get(zstd_safe::find_frame_compressed_size(payload).ok()?..)?;
+    }
+    None
+}
+
 fn is_too_small(code: ErrorCode) -> bool {
     zstd_safe::is_error_kind(code, ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall)
 }
 
-/// The first guess of the compression ratio, for a frame that does not declare its size.
-const GUESS: usize = 8;
+/// The flag of a frame that declares no window.
+const SINGLE_SEGMENT: u8 = 0x20;
+/// How a frame's header writes 128 MiB, which is the limit of zstd's streaming decoder.
+const WINDOW_MAX: u8 = 17 << 3;
 
 /// The highest compression ratio for which a declared size is allocated at the first try.
 const GUESS_MAX: usize = 64;

@@ -66,6 +66,17 @@ pub struct CacheFact {
     pub pinned_bytes: usize,
 }
 
+/// What one core's appends share to validate compressed batches.
+#[derive(Default)]
+pub(crate) struct Validation {
+    /// Lets the appends that decompress or recompress on the core take turns.
+    pub(crate) turn: FifoLock,
+    /// The holder may keep a large decompressed batch while it waits.
+    pub(crate) large_batch: FifoLock,
+    /// The scratch memory of the core's computing threads, while they do not use it.
+    pub(crate) spare: std::sync::Arc<std::sync::Mutex<Vec<Scratch>>>,
+}
+
 /// One core's engine.
 pub struct EngineCx {
     /// The core's clock, disk and tasks.
@@ -87,8 +98,7 @@ pub struct EngineCx {
     pub(crate) alarm: Rc<Alarm>,
     /// Scratch memory for decompressing batches, one at a time.
     pub(crate) scratch: RefCell<Scratch>,
-    /// Lets the appends that recompress on this core take turns.
-    pub(crate) recompressing: FifoLock,
+    pub(crate) validation: Validation,
     pub(crate) schema_ids: OnceCell<Box<dyn SchemaIds>>,
     producer_limits: Cell<ProducerLimits>,
     next_uid: Cell<u64>,
@@ -179,7 +189,7 @@ impl EngineCx {
             open_files: OpenFiles::new(limits.open_files),
             alarm: Rc::default(),
             scratch: RefCell::default(),
-            recompressing: FifoLock::default(),
+            validation: Validation::default(),
             schema_ids: OnceCell::new(),
             producer_limits: Cell::default(),
             next_uid: Cell::new(0),

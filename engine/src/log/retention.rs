@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::Log;
 use super::segment::Segment;
 use super::{FileKind, names};
-use crate::batch::validate::is_past_retention;
 use crate::error::LogError;
 
 impl Log {
@@ -81,7 +80,7 @@ impl Log {
             let surplus_here = surplus > 0 && surplus >= segment.size();
             let old = match config.retention_ms.filter(|_| deletes) {
                 Some(keep_ms) if !passed && !surplus_here => {
-                    let is_old = |since_ms| is_past_retention(since_ms, keep_ms, now_ms);
+                    let is_old = |since_ms| now_ms.saturating_sub(since_ms) > keep_ms;
                     is_old(self.age_from(segment).await?)
                         && (next.is_none()
                             || self.confirm_newest(segment).await

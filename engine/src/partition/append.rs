@@ -7,9 +7,9 @@ use std::rc::Rc;
 use smallvec::SmallVec;
 use wire::plant::PlantedBug;
 
+use super::allowance::{Allowance, Work, compression};
 use super::mirror::check_writable;
 use super::read::ReadBound;
-use super::recompress::{Work, compression, validate_on_worker};
 use super::role::IsrShortage;
 use super::state::Leadership;
 use super::unfinished::Unfinished;
@@ -141,11 +141,13 @@ impl Partition {
         let arrival = self.cx.rt.coarse_now();
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
-        let appended = self.append_admitted(&records, options, arrival).await;
+        let appended =
+            self.append_admitted(&records, options, arrival, &Allowance::default()).await;
         self.end_append(appends, appended)
     }
 
-    /// Like [`Partition::append_as_leader`], but does not wait out a shortage.
+    /// Like [`Partition::append_as_leader`], but does not wait out a shortage. The batches of one request
+    /// share `allowance`.
     ///
     /// # Errors
     /// If the log's directory is stalled, an append that has begun may still take effect.
@@ -153,6 +155,7 @@ impl Partition {
         self: &Rc<Self>,
         records: Slice,
         options: AppendOptions,
+        allowance: Rc<Allowance>,
     ) -> Result<AppendedRecords, AppendError> {
         let has_begun = Rc::new(Cell::new(false));
         let (me, begins) = (Rc::clone(self), Rc::clone(&has_begun));
@@ -161,7 +164,7 @@ impl Partition {
             let appends = me.log.append_lock.lock().await;
             begins.set(true);
             me.begin_pending_role();
-            let appended = me.append_admitted(&records, options, arrival).await;
+            let appended = me.append_admitted(&records, options, arrival, &allowance).await;
             me.end_append(appends, appended)
         });
         let appended = self.log.unless_stalled(&mut append).await;
@@ -187,28 +190,42 @@ impl Partition {
             return None;
         }
         let options = AppendOptions { expected_epoch, ..AppendOptions::default() };
-        let appended = self.append_admitted(&records, options, arrival).await;
+        let appended =
+            self.append_admitted(&records, options, arrival, &Allowance::default()).await;
         Some(self.end_append(appends, appended))
     }
 
     /// Like [`Partition::append_as_leader`], but never waits. Returns `None`, having done nothing,
     /// if the append would have to wait for a new segment, file growth, a full device queue,
-    /// another append, the schema registry, a search of the log, or its turn to recompress.
+    /// another append, the schema registry, a search of the log, its turn to decompress, or another thread.
+    #[inline]
     pub fn append_now(
         self: &Rc<Self>,
         records: &Slice,
         options: AppendOptions,
     ) -> Option<Result<AppendedRecords, AppendError>> {
+        self.append_now_within(records, options, &Allowance::default())
+    }
+
+    /// Like [`Partition::append_now`], for one of the batches of a request, which share `allowance`.
+    pub fn append_now_within(
+        self: &Rc<Self>,
+        records: &Slice,
+        options: AppendOptions,
+        allowance: &Allowance,
+    ) -> Option<Result<AppendedRecords, AppendError>> {
         let appends = self.log.append_lock.try_lock()?;
         self.begin_pending_role();
-        if let Some(work) = Work::of(records, options.origin, &self.log.config()) {
-            if work.is_long() || self.cx.rt.is_yield_due() {
-                return None;
-            }
-            self.cx.rt.visited(work.items);
-        }
         let mut admitted = Admitted::empty();
-        let appended = match self.admit(records, options, true, &mut admitted) {
+        let work = Work::of(records, options.origin, &self.log.config());
+        let outcome = match work {
+            None => self.admit(records, options, true, &mut admitted),
+            Some(_) if self.cx.rt.is_yield_due() => return None,
+            Some(work) => {
+                self.admit_within(records, options, true, (work, allowance), &mut admitted)?
+            }
+        };
+        let appended = match outcome {
             Err(AppendError::Batch(ValidateError::UncheckedSchemaIds)) => return None,
             Err(_) if self.retry_to_search(records, options.origin).is_some() => return None,
             Err(error) => Err(error),
@@ -228,6 +245,7 @@ impl Partition {
         records: &Slice,
         options: AppendOptions,
         arrival: Instant,
+        allowance: &Allowance,
     ) -> Result<AppendedRecords, AppendError> {
         let mut admitted = Box::new(Admitted::empty());
         let mut checks_ids = true;
@@ -236,10 +254,10 @@ impl Partition {
             let outcome = match work {
                 None => self.admit(records, options, checks_ids, &mut admitted),
                 Some(work) => {
-                    let admit = self.admit_recompressed(
+                    let admit = self.admit_in_turn(
                         records,
                         options,
-                        work,
+                        (work, allowance),
                         &mut checks_ids,
                         &mut admitted,
                     );
@@ -295,43 +313,87 @@ impl Partition {
         checks_ids: bool,
         admitted: &mut Admitted,
     ) -> Result<ControlFlow<AppendedRecords>, AppendError> {
-        self.check_open()?;
-        let epoch = match self.leader_for(&options) {
-            Ok(leader) => leader.epoch,
-            Err(error) => return self.frozen_duplicate(records, error).map(ControlFlow::Break),
-        };
-        admitted.epoch = epoch;
-        self.validate(records, epoch, options.origin, checks_ids, &mut admitted.validated)?;
+        if let Some(known) = self.begin_admission(records, options, admitted)? {
+            return Ok(ControlFlow::Break(known));
+        }
+        self.validate(
+            records,
+            admitted.epoch,
+            options.origin,
+            checks_ids,
+            &mut admitted.validated,
+        )?;
         self.admit_validated(records, options, admitted)
     }
 
-    /// Like [`Partition::admit`], for a batch that must be recompressed. Clears `checks_ids` if it leaves the
-    /// schema ids unchecked.
-    async fn admit_recompressed(
+    /// Checks the partition's state, and sets the epoch of `admitted`. Returns the original of a retry on a
+    /// frozen leader.
+    #[inline(always)]
+    fn begin_admission(
         &self,
         records: &Slice,
         options: AppendOptions,
-        work: Work,
+        admitted: &mut Admitted,
+    ) -> Result<Option<AppendedRecords>, AppendError> {
+        self.check_open()?;
+        match self.leader_for(&options) {
+            Ok(leader) => admitted.epoch = leader.epoch,
+            Err(error) => return self.frozen_duplicate(records, error).map(Some),
+        }
+        Ok(None)
+    }
+
+    /// Like [`Partition::admit`], for a batch that must be decompressed or recompressed. Returns `None` if that
+    /// is more than the request may do on the core.
+    #[inline(never)]
+    fn admit_within(
+        &self,
+        records: &Slice,
+        options: AppendOptions,
+        checks_ids: bool,
+        (work, allowance): (Work, &Allowance),
+        admitted: &mut Admitted,
+    ) -> Option<Result<ControlFlow<AppendedRecords>, AppendError>> {
+        if let Some(ended) = self.begin_admission(records, options, admitted).transpose() {
+            return Some(ended.map(ControlFlow::Break));
+        }
+        let mut rules = self.validate_options(admitted.epoch, options.origin, checks_ids);
+        rules.allowed_bytes = Some(allowance.grant(work)?);
+        let known = |is_key: bool, prefix: &[u8]| self.known_schema_id(is_key, prefix);
+        let (outcome, bytes) = self.cx.scratch.borrow_mut().measure(|scratch| {
+            validate_into(records, &rules, &known, scratch, &mut admitted.validated)
+        });
+        allowance.spend(work.items(bytes));
+        self.cx.rt.visited(work.items(bytes));
+        match outcome {
+            Err(ValidateError::OverAllowance) => None,
+            Err(error) => Some(Err(error.into())),
+            Ok(()) => Some(self.admit_validated(records, options, admitted)),
+        }
+    }
+
+    /// Like [`Partition::admit_within`], but waits for its turn on the core, or for another thread. Clears
+    /// `checks_ids` if it leaves the schema ids unchecked.
+    async fn admit_in_turn(
+        &self,
+        records: &Slice,
+        options: AppendOptions,
+        cost @ (_, allowance): (Work, &Allowance),
         checks_ids: &mut bool,
         admitted: &mut Admitted,
     ) -> Result<ControlFlow<AppendedRecords>, AppendError> {
-        let rt = &self.cx.rt;
-        if !work.is_long() {
-            // Without the lock, all appends that had yielded would continue in the same step.
-            let _turn = self.cx.recompressing.lock().await;
-            rt.yield_now().await;
-            rt.visited(work.items);
-            return self.admit(records, options, *checks_ids, admitted);
+        self.take_turn().await;
+        if let Some(outcome) = self.admit_within(records, options, *checks_ids, cost, admitted) {
+            return outcome;
         }
-        self.check_open()?;
-        let epoch = self.leader_for(&options)?.epoch;
-        let mut rules = self.validate_options(epoch, options.origin, *checks_ids);
+        let mut rules = self.validate_options(admitted.epoch, options.origin, *checks_ids);
         *checks_ids &= std::mem::take(&mut rules.schema_ids) == [false; 2];
-        admitted.validated = validate_on_worker(rt, records.clone(), rules).await?;
+        admitted.validated = self.validate_aside(records.clone(), rules, allowance).await?;
         // The partition may have failed or lost its role meanwhile.
-        self.check_open()?;
-        admitted.epoch = self.leader_for(&options)?.epoch;
-        self.admit_validated(records, options, admitted)
+        match self.begin_admission(records, options, admitted)? {
+            Some(known) => Ok(ControlFlow::Break(known)),
+            None => self.admit_validated(records, options, admitted),
+        }
     }
 
     #[inline(always)]
@@ -423,7 +485,6 @@ impl Partition {
         // Without branches, because every append passes here.
         let [in_keys, in_values] = config.schema_validation.parts();
         let checks_ids = checks_ids & (origin == Origin::Client);
-        let checks_records = config.odradek_batch_validation == config::BatchValidation::Records;
         ValidateOptions {
             origin,
             now: self.cx.rt.wall_ms(),
@@ -438,10 +499,9 @@ impl Partition {
             },
             timestamp_before_max_ms: config.message_timestamp_before_max_ms,
             timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-            retention_ms: config.retention_ms.unwrap_or(i64::MAX),
+            allowed_bytes: None,
             compression: compression(&config),
             compacted: config.cleanup_policy.compact,
-            open_compressed: checks_records | in_keys | in_values,
             schema_ids: [in_keys & checks_ids, in_values & checks_ids],
             position: self.log.position(),
         }

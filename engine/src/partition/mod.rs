@@ -21,6 +21,7 @@
 //! A change that had to wait checks its role again. Reads never wait for the lock. No borrow is
 //! held across an await.
 
+mod allowance;
 mod append;
 mod compacted;
 mod core_move;
@@ -32,7 +33,6 @@ mod maintenance;
 mod mirror;
 mod query;
 mod read;
-mod recompress;
 mod repair;
 mod role;
 mod schema_ids;
@@ -60,6 +60,7 @@ pub use crate::batch::validate::Origin;
 pub use crate::error::MirrorRole;
 pub use crate::log::{CompactionBounds, CompactionReport, EpochEnd, RecoveryReport};
 pub use crate::producer::ActiveProducer;
+pub use allowance::Allowance;
 pub use append::{Acks, AppendOptions, AppendedRecords};
 pub use core_move::{FlushProof, PartitionCoreMove};
 pub use dir_move::{DirMove, DirMoveOutcome, FutureReplica};

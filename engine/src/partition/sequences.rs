@@ -60,7 +60,9 @@ impl Partition {
                 | AppendError::Mirrored(_)
                 | AppendError::NotEnoughReplicas { .. }
                 | AppendError::Log(_)
-                | AppendError::Batch(ValidateError::UncheckedSchemaIds)
+                | AppendError::Batch(
+                    ValidateError::UncheckedSchemaIds | ValidateError::OverAllowance
+                )
         ) {
             self.log.producers_mut(|producers| producers.restart_gaps());
         }

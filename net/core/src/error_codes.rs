@@ -136,7 +136,7 @@ impl ToErrorCode for ValidateError {
         match self {
             Self::CorruptMessage(_) | Self::CorruptChecksum { .. } => ErrorCode::CORRUPT_MESSAGE,
             Self::InvalidRecord(_) => ErrorCode::INVALID_RECORD,
-            Self::UncheckedSchemaIds => ErrorCode::NOT_ENOUGH_REPLICAS,
+            Self::UncheckedSchemaIds | Self::OverAllowance => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::InvalidTimestamp(_) => ErrorCode::INVALID_TIMESTAMP,
             Self::MessageTooLarge { .. } | Self::OpensTooLarge(_) => ErrorCode::MESSAGE_TOO_LARGE,
             Self::RecordListTooLarge { .. } => ErrorCode::RECORD_LIST_TOO_LARGE,

@@ -6,7 +6,7 @@ use super::error::{
 };
 use super::prefixes::{Accepted, KnownPrefix, Prefixes};
 use super::skim::skim;
-use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, ValidatedBatches, header_slack_ms};
+use super::{Origin, ValidateOptions, ValidatedBatches};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
 use crate::batch::header::{
     ATTRIBUTES, Attributes, BatchHeader, BatchView, HEADER_BYTES, LENGTH_PREFIX_BYTES,
@@ -16,7 +16,7 @@ use crate::batch::records::{Record, Records};
 use crate::batch::scratch::Scratch;
 use crate::batch::varint::Reader;
 use crate::checksum::{CrcTrail, crc32c};
-use crate::compress::{Codec, Codecs, Compression, DecompressError};
+use crate::compress::{Codec, Codecs, Compression, DecompressError, check_portable};
 
 /// Validates `batch`, which begins at byte `start` of its request, and adds it to `validated`.
 pub(super) fn admit(
@@ -28,47 +28,30 @@ pub(super) fn admit(
     validated: &mut ValidatedBatches,
 ) -> Result<(), ValidateError> {
     check_size(batch, options)?;
-    let id = batch.attributes.codec_id();
-    let codec = batch.attributes.codec();
-    let known = codec.ok_or(ValidateError::UnsupportedCompressionType { id });
-    let target = codec.and_then(|codec| recompression(batch, codec, options));
-    let open = codec != Some(Codec::None) && (target.is_some() || must_open(batch, codec, options));
     let trail = check_checksum(batch, options.position + start as u64)?;
     if options.origin == Origin::Client {
         check_shape(batch)?;
     }
-    let codec = known?;
-    // Only the records show which of them are out of range.
-    let has_doubtful_time =
-        || is_backdated(batch, options) || misdated_header(batch, options).is_some();
-    let (payload, codecs) = if open || codec != Codec::None && has_doubtful_time() {
-        match scratch.decompress(codec, batch.payload(), options.opened_bytes_max) {
-            Ok((payload, codecs)) => {
-                check_record_sizes(payload, options)?;
-                (Some(payload), codecs)
-            }
-            Err(DecompressError::TooLarge { .. }) if !open => {
-                return dated_at_arrival(batch, start, trail, options, validated);
-            }
-            Err(error) => return Err(unopened(error)),
-        }
-    } else {
-        ((codec == Codec::None).then(|| batch.payload()), scratch.codecs())
+    let id = batch.attributes.codec_id();
+    let codec = batch.attributes.codec().ok_or(ValidateError::UnsupportedCompressionType { id })?;
+    let (payload, codecs) = match codec {
+        Codec::None => (batch.payload(), scratch.codecs()),
+        codec => open(batch, codec, options, scratch)?,
     };
-    let seen = match payload {
-        Some(payload) if options.schema_ids != [false; 2] => {
-            walk_with_ids(batch, payload, options, known_ids)?
-        }
-        Some(payload) => walk(batch, payload, options)?,
-        None => glance(batch, options)?,
+    let seen = match options.schema_ids {
+        [false, false] => walk(batch, payload, options)?,
+        _ => walk_with_ids(batch, payload, options, known_ids)?,
     };
-    let payload = payload.unwrap_or_default();
+    let target = recompression(batch, codec, options);
     let (time_type, max_timestamp) = match options.timestamp_type {
         TimestampType::LogAppendTime => (TimestampType::LogAppendTime, options.now),
         TimestampType::CreateTime => (TimestampType::CreateTime, seen.max_timestamp),
     };
     let kept = Compression::new(codec);
     let rewritten = if seen.misplaced {
+        if options.allowed_bytes.is_some() {
+            return Err(ValidateError::OverAllowance);
+        }
         // Some clients send wrong offset deltas, so renumber the records. Kafka does so only for compressed
         // batches. It stores uncompressed ones unchanged, so its consumers see duplicate offsets.
         Some(renumber(batch, payload, target.unwrap_or(kept), codecs)?)
@@ -96,24 +79,31 @@ pub(super) fn check_size(
     if size > limit { Err(ValidateError::MessageTooLarge { size, limit }) } else { Ok(()) }
 }
 
-/// Whether the records of a compressed batch must be checked.
-#[inline]
-fn must_open(batch: &BatchView<'_>, codec: Option<Codec>, options: &ValidateOptions) -> bool {
-    options.compacted
-        || options.open_compressed
-        || limits_records(options)
-        || max_timestamp_is_invalid(batch)
-        || claims_too_many(batch, codec, options.opened_bytes_max)
-}
-
-fn limits_records(options: &ValidateOptions) -> bool {
-    options.record_bytes_max < RECORD_BYTES_UNLIMITED && options.origin == Origin::Client
+/// Decompresses the records. Also returns the codecs, for recompressing them.
+#[inline(never)]
+fn open<'a>(
+    batch: &BatchView<'_>,
+    codec: Codec,
+    options: &ValidateOptions,
+    scratch: &'a mut Scratch,
+) -> Result<(&'a [u8], &'a mut Codecs), ValidateError> {
+    let allowed = options.allowed_bytes.filter(|bytes| *bytes < options.opened_bytes_max);
+    let limit = allowed.unwrap_or(options.opened_bytes_max);
+    let unopened = |error: DecompressError| match error {
+        DecompressError::TooLarge { .. } if allowed.is_some() => ValidateError::OverAllowance,
+        DecompressError::TooLarge { .. } => ValidateError::OpensTooLarge(error),
+        DecompressError::Broken { .. } => InvalidBatch::Compressed(error).into(),
+    };
+    check_portable(codec, batch.payload()).map_err(unopened)?;
+    let (payload, codecs) = scratch.decompress(codec, batch.payload(), limit).map_err(unopened)?;
+    check_record_sizes(payload, options)?;
+    Ok((payload, codecs))
 }
 
 /// Applies `max.decompressed.message.bytes` to a decompressed payload. [`walk`] reports a malformed one.
 fn check_record_sizes(payload: &[u8], options: &ValidateOptions) -> Result<(), InvalidBatch> {
     let limit = options.record_bytes_max;
-    if !limits_records(options) || payload.len() <= limit {
+    if options.origin != Origin::Client || payload.len() <= limit {
         return Ok(());
     }
     let mut reader = Reader::new(payload);
@@ -176,63 +166,7 @@ fn recompression(
     options.compression.filter(|target| target.codec() != codec && !control)
 }
 
-/// Whether the header's maximum timestamp is below its first one. Some clients leave the field
-/// unset in compressed batches and rely on the broker to compute it. The time index needs the true
-/// value, so such a batch is decompressed.
-fn max_timestamp_is_invalid(batch: &BatchView<'_>) -> bool {
-    batch.max_timestamp < batch.base_timestamp
-}
-
-/// Whether the header's maximum timestamp is not recent. Some clients put the last record's time there, so
-/// retention could delete a newer record inside.
-fn is_backdated(batch: &BatchView<'_>, options: &ValidateOptions) -> bool {
-    options.timestamp_type == TimestampType::CreateTime
-        && options.now.saturating_sub(batch.max_timestamp) > header_slack_ms(options.retention_ms)
-}
-
-/// Accepts a backdated batch that is too large to decompress, as Kafka does. Its newest record is unknown, so
-/// it is retained and searched as if that were from now.
-#[cold]
-fn dated_at_arrival(
-    batch: &BatchView<'_>,
-    start: usize,
-    trail: CrcTrail,
-    options: &ValidateOptions,
-    validated: &mut ValidatedBatches,
-) -> Result<(), ValidateError> {
-    glance(batch, options)?;
-    validated.push_as_is(batch, start, trail).set_time(TimestampType::CreateTime, options.now);
-    Ok(())
-}
-
-/// Whether a compressed batch claims more records than its bytes can decompress to. Offsets are
-/// assigned by that number, so the records of an implausible batch are counted.
-fn claims_too_many(batch: &BatchView<'_>, codec: Option<Codec>, opened_bytes_max: usize) -> bool {
-    let bytes = batch.payload().len();
-    let growth = match codec {
-        // Maximum expansion: gzip needs at least two bits for a repeat of 258 bytes.
-        Some(Codec::Gzip) => 1_032,
-        // Maximum expansion: Snappy encodes a repeat of 64 bytes in three bytes.
-        Some(Codec::Snappy) => 22,
-        // Maximum expansion: in LZ4, one length byte stands for 255 bytes.
-        Some(Codec::Lz4) => 255,
-        // Maximum expansion: zstd encodes a block of 128 KiB in four bytes.
-        Some(Codec::Zstd) => 32_768,
-        Some(Codec::None) | None => 1,
-    };
-    let reason = opened_bytes_max.max(bytes.saturating_mul(OPENED_GROWTH_MAX));
-    let opened = bytes.saturating_mul(growth).min(reason);
-    usize::try_from(batch.records_count).is_ok_and(|count| count > opened / RECORD_BYTES_MIN)
-}
-
-fn unopened(error: DecompressError) -> ValidateError {
-    match error {
-        DecompressError::TooLarge { .. } => ValidateError::OpensTooLarge(error),
-        error @ DecompressError::Broken { .. } => InvalidBatch::Compressed(error).into(),
-    }
-}
-
-/// The result of inspecting the records, or only the header.
+/// The result of inspecting the records.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     /// The largest timestamp that the producer set.
@@ -318,23 +252,6 @@ fn walk_fully(
     }
     rejections.into_result()?;
     Ok(seen)
-}
-
-/// Validates the base and maximum timestamp in the header of a batch that is not decompressed. Each is the
-/// timestamp of one of its records.
-fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
-    let max_timestamp = batch.max_timestamp;
-    let mut rejections = Rejections::default();
-    if let Some(reason) = misdated_header(batch, options) {
-        rejections.add(0, reason);
-    }
-    rejections.into_result()?;
-    Ok(Seen { max_timestamp, misplaced: false })
-}
-
-fn misdated_header(batch: &BatchView<'_>, options: &ValidateOptions) -> Option<RejectionReason> {
-    misdated(batch, batch.base_timestamp, options)
-        .or_else(|| misdated(batch, batch.max_timestamp, options))
 }
 
 /// Why a record's timestamp is rejected, if it is. Follows Kafka's rule with its wrapping
@@ -453,10 +370,3 @@ fn seal_rewritten(bytes: &mut [u8], time_type: TimestampType, max_timestamp: i64
     bytes[..HEADER_BYTES].copy_from_slice(&dated.encode());
     seal(bytes);
 }
-
-/// The highest plausible compression ratio of a large batch that is not decompressed. It equals the
-/// ratio of [`OPENED_BYTES_MAX`](super::OPENED_BYTES_MAX) to the default `max.message.bytes`.
-const OPENED_GROWTH_MAX: usize = 32;
-/// The size of an empty record: its length, attributes, two deltas, and the lengths of key, value
-/// and headers.
-const RECORD_BYTES_MIN: usize = 7;

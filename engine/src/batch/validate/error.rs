@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::{REQUEST_GROWTH_MAX, REQUEST_OPENED_BYTES};
 use crate::batch::header::BatchError;
 use crate::batch::records;
 use crate::compress::DecompressError;
@@ -39,8 +40,7 @@ pub enum ValidateError {
         /// `max.message.bytes`.
         limit: usize,
     },
-    /// MESSAGE_TOO_LARGE: a batch that must be decompressed exceeds the limit for its decompressed
-    /// size.
+    /// MESSAGE_TOO_LARGE: a batch exceeds the limit for its decompressed size.
     #[error(
         "The record batch cannot be validated: {0}; a larger max.message.bytes of the topic allows more"
     )]
@@ -72,6 +72,12 @@ pub enum ValidateError {
         "The records' schema ids are not validated yet, because the broker's schema registry is loading, busy or cannot read the topic _schemas. Retry, and check that _schemas has a leader."
     )]
     UncheckedSchemaIds,
+    /// NOT_ENOUGH_REPLICAS, which every client retries: the request's earlier batches have used up its allowance.
+    #[error(
+        "The batch was not validated, because the request's other batches expand to more than {} MiB plus {REQUEST_GROWTH_MAX} times their size. Retry it, or lower the producer's max.request.size.",
+        REQUEST_OPENED_BYTES >> 20
+    )]
+    OverAllowance,
 }
 
 impl ValidateError {

@@ -6,13 +6,8 @@
 //!                                                                    └─► re-sealed, recompressed
 //! ```
 //!
-//! Records are stored as the producer sent them. Uncompressed records are checked one by one. A
-//! compressed batch is decompressed only for a compacted topic (every record needs a key), for
-//! recompression, for a limit on the size of records, if
-//! [`ValidateOptions::open_compressed`] is set, if its header is impossible
-//! (maximum timestamp below the first, more records than the bytes can hold), or if its maximum
-//! timestamp is not recent (`header_slack_ms`). Otherwise only the header's timestamps are checked.
-//! Kafka decompresses every batch: a documented difference.
+//! Records are stored as the producer sent them. As in Kafka, each record is checked, also in a compressed
+//! batch, and the header's maximum timestamp is set to that of the records.
 //!
 //! A batch that is stored unchanged causes no allocation. A batch that is decompressed uses the
 //! core's [`Scratch`], whose size [`ValidateOptions::opened_bytes_max`] bounds.
@@ -74,19 +69,17 @@ pub struct ValidateOptions {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `retention.ms`, which decides how recent a compressed batch's header must be to be trusted.
-    pub retention_ms: i64,
     /// `compression.type` with its level; `None` stands for `producer`.
     pub compression: Option<Compression>,
     /// Whether `cleanup.policy` holds `compact`: every record needs a key.
     pub compacted: bool,
-    /// `odradek.batch.validation=records`, or schema validation: also check the records of compressed batches.
-    pub open_compressed: bool,
-    /// Whether keys, and whether values, need a schema id that is known to be valid. It requires
-    /// `open_compressed`.
+    /// Whether keys, and whether values, need a schema id that is known to be valid.
     pub schema_ids: [bool; 2],
     /// The maximum decompressed size of a batch.
     pub opened_bytes_max: usize,
+    /// If set, a batch that expands to more, or that has to be rebuilt, is left to another thread with
+    /// [`ValidateError::OverAllowance`].
+    pub allowed_bytes: Option<usize>,
     /// `max.decompressed.message.bytes`: largest record in a client's compressed batch.
     pub record_bytes_max: usize,
     /// The expected position of the first batch in its segment file. If the batch is really appended there,
@@ -106,12 +99,11 @@ impl Default for ValidateOptions {
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
-            retention_ms: 604_800_000,
             compression: None,
             compacted: false,
-            open_compressed: false,
             schema_ids: [false; 2],
             opened_bytes_max: OPENED_BYTES_MAX,
+            allowed_bytes: None,
             record_bytes_max: RECORD_BYTES_UNLIMITED,
             position: 0,
         }
@@ -300,24 +292,15 @@ pub fn opened_bytes_max(message_bytes_max: usize) -> usize {
     opened.clamp(OPENED_BYTES_MAX, i32::MAX as usize)
 }
 
-/// How far the maximum timestamp in a compressed batch's header may lie in the past for the batch to be stored
-/// without decompressing it. A record inside may be newer by this much, so retention waits this much longer.
-fn header_slack_ms(retention_ms: i64) -> i64 {
-    (retention_ms / 100).min(HEADER_SLACK_MS_MAX)
-}
-
-/// Whether all records of batches whose headers have at most `newest_ms` are older than `retention_ms`.
-pub(crate) fn is_past_retention(newest_ms: i64, retention_ms: i64, now_ms: i64) -> bool {
-    now_ms.saturating_sub(newest_ms) > retention_ms.saturating_add(header_slack_ms(retention_ms))
-}
-
 /// The default of `max.decompressed.message.bytes`: Java's largest array.
 const RECORD_BYTES_UNLIMITED: usize = 2_147_483_639;
-/// Longer than a busy producer holds a batch back.
-const HEADER_SLACK_MS_MAX: i64 = 60_000;
 /// The lowest limit for a batch's decompressed size: 32 times the default `max.message.bytes`,
 /// which covers text that compresses very well.
 pub const OPENED_BYTES_MAX: usize = 32 << 20;
-/// With a larger `max.message.bytes`, the decompressed size may be this multiple of it. A core
+/// With a larger `max.message.bytes`, the decompressed size may be this multiple of it. A thread
 /// briefly holds all of that in memory.
 const OPENED_PER_MESSAGE_BYTE: usize = 8;
+/// What the batches of one request may expand to on the other threads of one core, beside
+/// [`REQUEST_GROWTH_MAX`] times their size.
+pub(crate) const REQUEST_OPENED_BYTES: i64 = 256 << 20;
+pub(crate) const REQUEST_GROWTH_MAX: i64 = 32;

@@ -67,6 +67,13 @@ fn forged(mut bytes: Vec<u8>, at: usize, field: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// The header of [`batch`] with another payload, and a right checksum.
+fn with_payload(codec: Codec, payload: &[u8]) -> Vec<u8> {
+    let bytes = [&batch(codec)[..HEADER_BYTES], payload].concat();
+    let length = i32::try_from(bytes.len() - 12).expect("small");
+    forged(bytes, 8, &length.to_be_bytes())
+}
+
 fn times(bytes: &[u8]) -> Vec<i64> {
     let batch = BatchView::decode(bytes).expect("a batch");
     let mut scratch = Scratch::default();
@@ -78,22 +85,18 @@ fn times(bytes: &[u8]) -> Vec<i64> {
 #[test]
 fn a_valid_batch_is_stored_unchanged() {
     for codec in Codec::ALL {
-        for open_compressed in [false, true] {
-            let bytes = batch(codec);
-            let options = ValidateOptions { open_compressed, ..rules() };
-            let validated = check(&bytes, &options).expect("valid");
-            assert_eq!(validated.batches[0].source_range(), Some(0..bytes.len()));
-            assert_eq!((validated.size(), validated.offset_count()), (bytes.len(), 3));
-            let stored = stored(&bytes, &options);
-            assert_eq!(stored[16..], bytes[16..], "{codec}");
-        }
+        let bytes = batch(codec);
+        let validated = check(&bytes, &rules()).expect("valid");
+        assert_eq!(validated.batches[0].source_range(), Some(0..bytes.len()));
+        assert_eq!((validated.size(), validated.offset_count()), (bytes.len(), 3));
+        assert_eq!(stored(&bytes, &rules())[16..], bytes[16..], "{codec}");
     }
 }
 
 #[test]
 fn the_limit_on_records_applies_to_each_record_of_a_compressed_batch() {
     let default = config::TopicConfig::default().max_decompressed_message_bytes;
-    assert_eq!(default, RECORD_BYTES_UNLIMITED as u64, "the default decompresses nothing");
+    assert_eq!(default, RECORD_BYTES_UNLIMITED as u64);
     for codec in Codec::ALL {
         let limited = |record_bytes_max| {
             check(&batch(codec), &ValidateOptions { record_bytes_max, ..rules() })
@@ -181,19 +184,13 @@ fn records_are_numbered_by_their_place() {
     let misplaced = forged(bytes, second + 3, &[10]);
     assert_eq!(stored(&misplaced, &rules())[16..], batch(Codec::None)[16..]);
 
-    // A compressed batch is renumbered only if it is decompressed anyway.
-    let mut packed = misplaced[..HEADER_BYTES].to_vec();
-    Codecs::default().compress(
-        Compression::new(Codec::Gzip),
-        &misplaced[HEADER_BYTES..],
-        &mut packed,
-    );
-    let length = (packed.len() - 12) as i32;
-    packed[8..12].copy_from_slice(&length.to_be_bytes());
-    let packed = forged(packed, 22, &[Codec::Gzip.id()]);
-    assert_eq!(stored(&packed, &rules())[16..], packed[16..]);
-    let repaired = stored(&packed, &ValidateOptions { open_compressed: true, ..rules() });
-    assert_eq!(repaired[16..], batch(Codec::Gzip)[16..]);
+    let mut packed = Vec::new();
+    let gzip = Compression::new(Codec::Gzip);
+    Codecs::default().compress(gzip, &misplaced[HEADER_BYTES..], &mut packed);
+    let packed = with_payload(Codec::Gzip, &packed);
+    assert_eq!(stored(&packed, &rules())[16..], batch(Codec::Gzip)[16..]);
+    let on_core = ValidateOptions { allowed_bytes: Some(1 << 20), ..rules() };
+    assert!(matches!(check(&packed, &on_core), Err(ValidateError::OverAllowance)));
 }
 
 #[test]
@@ -212,6 +209,7 @@ fn create_time_is_held_to_the_topics_window() {
         assert_eq!(all.record_errors("t", 0).len(), 3);
         for (bad, index, time) in [
             (&[NOW, NOW + 11][..], 1, NOW + 11),
+            (&[NOW, NOW - 1_001, NOW], 1, NOW - 1_001),
             (&[NOW - 1_001, NOW], 0, NOW - 1_001),
             (&[i64::MAX], 0, i64::MAX),
             (&[i64::MIN], 0, i64::MIN),
@@ -236,38 +234,11 @@ fn create_time_is_held_to_the_topics_window() {
 fn the_stored_maximum_is_the_true_one() {
     for codec in Codec::ALL {
         let truth = batch(codec);
-        // A missing maximum is always corrected, a wrong one only if the records are read.
-        for claimed in [NO_TIMESTAMP, NOW - 100, NOW + 50] {
+        for claimed in [NO_TIMESTAMP, -5, 0, NOW - 100, NOW, NOW + 50, i64::MAX] {
             let bytes = forged(truth.clone(), 35, &claimed.to_be_bytes());
-            let plausible = codec != Codec::None && claimed > NOW;
-            let stored = stored(&bytes, &rules());
-            assert_eq!(stored[16..] == truth[16..], !plausible, "{codec} {claimed}");
+            assert_eq!(stored(&bytes, &rules())[16..], truth[16..], "{codec} {claimed}");
         }
     }
-}
-
-#[test]
-fn a_header_that_is_not_recent_is_checked_against_the_records() {
-    for codec in Codec::ALL {
-        let compression = Compression::new(codec);
-        let stored_maximum = |claimed: i64, retention_ms| {
-            let options = BatchOptions { compression, ..BatchOptions::default() };
-            let bytes = batch_of(options, &[claimed, NOW, claimed]);
-            let bytes = forged(bytes, 35, &claimed.to_be_bytes());
-            let stored = stored(&bytes, &ValidateOptions { retention_ms, ..rules() });
-            BatchView::decode(&stored).expect("a batch").max_timestamp
-        };
-        for (retention_ms, slack_ms) in [(i64::MAX, 60_000), (604_800_000, 60_000), (1_000, 10)] {
-            for claimed in [-5, NO_TIMESTAMP, 0, NOW - 864_000_000, NOW - slack_ms - 1] {
-                assert_eq!(stored_maximum(claimed, retention_ms), NOW, "{codec} {claimed}");
-            }
-            // A recent header is trusted, and retention allows for that.
-            let trusted = stored_maximum(NOW - slack_ms, retention_ms);
-            assert_eq!(trusted, if codec == Codec::None { NOW } else { NOW - slack_ms });
-            assert!(!is_past_retention(trusted, retention_ms, NOW.saturating_add(retention_ms)));
-        }
-    }
-    assert!(is_past_retention(NOW, 1_000, NOW + 1_011));
 }
 
 #[test]
@@ -279,15 +250,6 @@ fn a_claim_of_append_time_hides_no_record() {
             assert_eq!(stored[16..], batch(codec)[16..], "{codec} {maximum}");
         }
     }
-}
-
-#[test]
-fn an_old_batch_that_is_too_large_to_decompress_is_dated_at_its_arrival() {
-    let compression = Compression::new(Codec::Lz4);
-    let bytes = batch_of(BatchOptions { compression, ..BatchOptions::default() }, &[5, 7]);
-    let stored = stored(&bytes, &ValidateOptions { opened_bytes_max: 16, ..rules() });
-    assert_eq!(BatchView::decode(&stored).expect("a batch").max_timestamp, NOW);
-    assert_eq!(times(&stored), [5, 7]);
 }
 
 #[test]
@@ -419,7 +381,7 @@ fn sizes_are_bounded_before_and_after() {
 }
 
 #[test]
-fn a_bomb_is_too_large_and_is_only_opened_when_it_must_be() {
+fn a_bomb_is_too_large_and_is_opened_only_as_far_as_allowed() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let compression = Compression::new(codec);
         let mut builder =
@@ -428,19 +390,19 @@ fn a_bomb_is_too_large_and_is_only_opened_when_it_must_be() {
         builder.push(&NewRecord { timestamp: NOW, value: Some(&zeros), ..NewRecord::default() });
         let bomb = builder.build(&mut Codecs::default());
         let options = ValidateOptions { opened_bytes_max: 1 << 20, ..rules() };
-        check(&bomb, &options).expect("stays closed");
-        let opened = ValidateOptions { open_compressed: true, ..options };
-        let rejected = check(&bomb, &opened).expect_err("rejected");
+        let rejected = check(&bomb, &options).expect_err("rejected");
         assert!(matches!(rejected, ValidateError::OpensTooLarge(_)), "{rejected}");
+        let on_core = ValidateOptions { allowed_bytes: Some(1000), ..options };
+        let (left, bytes) = Scratch::default().measure(|it| validate(&bomb, &on_core, it));
+        assert!(matches!((left, bytes), (Err(ValidateError::OverAllowance), 1000)));
     }
 }
 
 #[test]
-fn a_closed_batch_claims_no_more_records_than_its_bytes_hold() {
-    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let bytes = batch(codec);
-        for count in [i32::MAX, 5_000_000, 1_000_000] {
-            let lie = forged(bytes.clone(), 57, &count.to_be_bytes());
+fn a_batch_has_as_many_records_as_it_claims() {
+    for codec in Codec::ALL {
+        for count in [i32::MAX, 1_000_000, 4, 2] {
+            let lie = forged(batch(codec), 57, &count.to_be_bytes());
             let lie = forged(lie, 23, &(count - 1).to_be_bytes());
             let rejected = check(&lie, &rules());
             let structure =
@@ -448,26 +410,42 @@ fn a_closed_batch_claims_no_more_records_than_its_bytes_hold() {
             assert!(structure, "{codec}: {count} records: {rejected:?}");
         }
     }
-    // A batch with a plausible count is not decompressed to check it: this one holds only zeros.
-    let mut tight = Vec::new();
-    Codecs::default().compress(Compression::new(Codec::Zstd), &vec![0; 7 << 20], &mut tight);
-    let mut bytes = batch(Codec::Zstd);
-    bytes.truncate(HEADER_BYTES);
-    bytes.extend_from_slice(&tight);
-    let length = i32::try_from(bytes.len() - 12).expect("small");
-    let bytes = forged(bytes, 8, &length.to_be_bytes());
-    let bytes = forged(bytes, 57, &1_000_000i32.to_be_bytes());
-    let bytes = forged(bytes, 23, &999_999i32.to_be_bytes());
-    assert!(tight.len() * 32_768 / 7 > 1_000_000, "{}", tight.len());
-    assert!(check(&bytes, &rules()).is_ok());
 }
 
 #[test]
-fn a_payload_that_does_not_open_is_the_clients_fault() {
-    let bytes = forged(batch(Codec::None), 22, &[Codec::Gzip.id()]);
-    check(&bytes, &rules()).expect("stays closed");
-    let rejected = check(&bytes, &ValidateOptions { open_compressed: true, ..rules() });
-    assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_)))));
+fn a_payload_that_is_cut_or_extended_under_a_right_checksum_is_the_clients_fault() {
+    let mut scratch = Scratch::default();
+    for codec in Codec::ALL {
+        let whole = batch(codec);
+        let payload = &whole[HEADER_BYTES..];
+        let extended = [payload, &[1]].concat();
+        for wrong in (0..payload.len()).map(|len| &payload[..len]).chain([&extended[..]]) {
+            let rejected = validate(&with_payload(codec, wrong), &rules(), &mut scratch);
+            let is_invalid = matches!(rejected, Err(ValidateError::InvalidRecord(_)));
+            assert!(is_invalid, "{codec}, {} bytes: {rejected:?}", wrong.len());
+            validate(&whole, &rules(), &mut scratch).expect("the decoder is as good as new");
+        }
+    }
+}
+
+#[test]
+fn a_frame_that_kafkas_consumers_cannot_read_is_rejected() {
+    use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
+
+    let mut linked =
+        FrameEncoder::with_frame_info(FrameInfo::new().block_mode(BlockMode::Linked), vec![]);
+    let mut wide = zstd::stream::Encoder::new(vec![], 1).expect("an encoder");
+    wide.window_log(28).expect("a window");
+    for encoder in [&mut linked as &mut dyn std::io::Write, &mut wide] {
+        encoder.write_all(&batch(Codec::None)[HEADER_BYTES..]).expect("written");
+        encoder.flush().expect("written");
+    }
+    let (linked, wide) = (linked.finish().expect("a frame"), wide.finish().expect("a frame"));
+    for bytes in [with_payload(Codec::Lz4, &linked), with_payload(Codec::Zstd, &wide)] {
+        assert_eq!(times(&bytes).len(), 3, "a stored batch of this kind can still be read");
+        let rejected = check(&bytes, &rules());
+        assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_)))));
+    }
 }
 
 fn placed_at(offset: i64, epoch: i32) -> Vec<u8> {
@@ -537,7 +515,6 @@ proptest! {
         at in any::<prop::sample::Index>(),
         flip in 1u8..,
         compacted: bool,
-        open_compressed: bool,
         target in prop::option::of(0u8..5),
         origin in 0usize..4,
         append_time: bool,
@@ -552,7 +529,7 @@ proptest! {
         let timestamp_type =
             if append_time { TimestampType::LogAppendTime } else { TimestampType::CreateTime };
         let options = ValidateOptions {
-            origin, compacted, open_compressed, timestamp_type, compression: target,
+            origin, compacted, timestamp_type, compression: target,
             opened_bytes_max: 1 << 16,
             ..rules()
         };

@@ -187,10 +187,7 @@ fn a_producer_acknowledged_before_the_sync_finds_its_records() {
 fn what_a_batch_may_open_to_grows_with_the_topics_largest_batch() {
     let (world, node) = world(57);
     on(&world, node, async |rt| {
-        let config = TopicConfig {
-            odradek_batch_validation: config::BatchValidation::Records,
-            ..TopicConfig::default()
-        };
+        let config = TopicConfig::default();
         let partition = Kit::start(&rt).await.lead(config.clone(), 0).await;
         let zeros = vec![0; 40 << 20];
         let compression = crate::compress::Compression::new(crate::compress::Codec::Lz4);

@@ -2,6 +2,7 @@
 
 mod aborted_unsaved;
 mod adopted;
+mod allowance;
 mod aside;
 mod basics;
 mod bounds;

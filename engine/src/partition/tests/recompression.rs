@@ -23,7 +23,7 @@ async fn append(partition: &Rc<Partition>, size: usize) -> Result<AppendedRecord
     let (records, options) = (batch(0, 1, size), AppendOptions::default());
     match partition.append_now(&records, options) {
         Some(appended) => appended,
-        None => partition.append_unless_stalled(records, options).await,
+        None => partition.append_unless_stalled(records, options, Rc::default()).await,
     }
 }
 

@@ -320,7 +320,9 @@ fn requests_give_up_behind_a_roll_that_waits_and_only_one_append_remains() {
             CallKind::Read => CallFate::Fails(libc::ENOMEM),
             _ => CallFate::Runs,
         });
-        let append = |tag| partition.append_unless_stalled(batch(tag, 1, 12_000), <_>::default());
+        let append = |tag| {
+            partition.append_unless_stalled(batch(tag, 1, 12_000), <_>::default(), Rc::default())
+        };
         for appended in join_all((7..12).map(append)).await {
             assert!(
                 matches!(&appended, Err(AppendError::Log(it)) if is_timeout(it)),

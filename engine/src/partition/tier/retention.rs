@@ -7,7 +7,6 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use wire::plant::PlantedBug;
 
-use crate::batch::validate::is_past_retention;
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::log::{TieredRetention, Uploaded};
@@ -125,7 +124,7 @@ impl Retention<'_> {
             self.partition.log.size_bytes() + spans.iter().map(|span| span.bytes).sum::<u64>();
         let mut surplus = config.retention_bytes.map_or(0, |limit| bytes.saturating_sub(limit));
         for span in spans {
-            let is_past = |keep_ms| is_past_retention(span.newest_ms, keep_ms, self.now_ms);
+            let is_past = |keep_ms| self.now_ms.saturating_sub(span.newest_ms) > keep_ms;
             let is_old = config.retention_ms.is_some_and(is_past);
             if !(is_old || surplus > 0 && surplus >= span.bytes) {
                 return Ok(until);

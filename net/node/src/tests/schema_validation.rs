@@ -92,7 +92,6 @@ fn keys_and_values_need_an_id_of_their_subject() {
     Whole::start(1, 2, REGISTRY).run(|rt, addr| async move {
         let client = &mut Client::connect(&rt, addr).await;
         let keys = ("redpanda.key.schema.id.validation", "true");
-        // With this, nothing but the validation decompresses a batch.
         let stamped = ("message.timestamp.type", "LogAppendTime");
         assert_eq!(client.create("t", 1, &[VALUES, keys, stamped]).await, OK);
         let entry = register(&rt, client, "t-value", "V").await;
@@ -129,6 +128,14 @@ fn keys_and_values_need_an_id_of_their_subject() {
                 assert!(index == 1 && error.contains(text) && error.contains(subject), "{error}");
             }
         }
+        // Such a batch is decompressed on another thread, and its ids are checked in pieces.
+        let zstd =
+            BatchOptions { compression: Compression::new(Codec::Zstd), ..Default::default() };
+        let long = ONE.to_owned() + &" ".repeat(1000);
+        let mut many = vec![record(None, Some(&long)); 2000];
+        assert_eq!(produce_batch(client, "t", 0, &build(zstd, &many)).await.0, OK);
+        many[1500] = record(None, Some(NINE));
+        assert_eq!(record_error(client, &build(zstd, &many)).await.0, 1500);
         // The quick pass does not read a timestamp delta this large.
         for (value, code) in [(ONE, OK), (TWO, INVALID)] {
             let late = NewRecord { timestamp: 1 << 30, ..record(None, Some(value)) };

@@ -40,6 +40,7 @@ pub(super) async fn append_all(
         turn.come().await;
     }
     let checks = check(core, txn, &parts, &producers).await;
+    let allowance = &Rc::default();
     let appends = parts.into_iter().zip(checks).map(|(part, checked)| async move {
         let check = match checked {
             Ok(check) => check,
@@ -47,8 +48,8 @@ pub(super) async fn append_all(
         };
         let options = options(acks, check.as_ref().map(TxnCheck::id));
         let mut part = Part::Routed(core.id(), part);
-        if !append_now(core, &mut part, options) {
-            append(core, &mut part, options).await;
+        if !append_now(core, &mut part, options, allowance) {
+            append(core, &mut part, options, allowance).await;
         }
         part
     });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::batch::validate::Origin;
 use engine::error::{AppendError, MirrorRole};
 use engine::ids::CoreId;
-use engine::partition::{Acks, AppendOptions, AppendedRecords, Partition, TxnCheckId};
+use engine::partition::{Acks, Allowance, AppendOptions, AppendedRecords, Partition, TxnCheckId};
 use futures_util::future::{join_all, poll_immediate};
 use net_broker::broker::{leadership, mirrored};
 use net_core::calls::produce::{ProduceCall, ProducePart, ProduceRejection, ProducedParts};
@@ -73,9 +73,9 @@ pub(super) async fn serve(
     frame: impl Sized,
 ) {
     let options = options(acks, None);
-    if !parts.iter_mut().all(|part| append_now(core, part, options)) {
+    if let Err(allowance) = append_all_now(core, parts, options) {
         // Once one append has to wait, the following ones start after it, in order.
-        Box::pin(append_in_order(core, parts, options)).await;
+        Box::pin(append_in_order(core, parts, options, allowance)).await;
     }
     drop(frame);
     if acks == Acks::All {
@@ -90,12 +90,32 @@ pub(super) async fn serve(
     }
 }
 
+/// Appends up to the first part that would have to wait. In that case it returns the rest of the request's
+/// allowance.
+#[inline]
+fn append_all_now(
+    core: &ApiCore,
+    parts: &mut [Part],
+    options: AppendOptions,
+) -> Result<(), Rc<Allowance>> {
+    let allowance = Allowance::default();
+    match parts.iter_mut().all(|part| append_now(core, part, options, &allowance)) {
+        true => Ok(()),
+        false => Err(Rc::new(allowance)),
+    }
+}
+
 /// Starts every append before it first waits, so that a later request overtakes none. `join_all` alone may
 /// stop halfway, when appends wake the task at once.
-async fn append_in_order(core: &ApiCore, parts: &mut [Part], options: AppendOptions) {
+async fn append_in_order(
+    core: &ApiCore,
+    parts: &mut [Part],
+    options: AppendOptions,
+    allowance: Rc<Allowance>,
+) {
     let mut waiting = Vec::new();
     for part in parts.iter_mut().filter(|part| matches!(part, Part::Routed(..))) {
-        let mut append = Box::pin(append(core, part, options));
+        let mut append = Box::pin(append(core, part, options, &allowance));
         if poll_immediate(&mut append).await.is_none() {
             waiting.push(append);
         }
@@ -104,11 +124,16 @@ async fn append_in_order(core: &ApiCore, parts: &mut [Part], options: AppendOpti
 }
 
 /// Appends without waiting. Returns false if the append would have to wait.
-pub(super) fn append_now(core: &ApiCore, part: &mut Part, options: AppendOptions) -> bool {
+pub(super) fn append_now(
+    core: &ApiCore,
+    part: &mut Part,
+    options: AppendOptions,
+    allowance: &Allowance,
+) -> bool {
     let Part::Routed(_, routed) = part else { return true };
     *part = match appendable(core, routed.key, options.acks) {
         Err(failure) => failure.into(),
-        Ok(partition) => match partition.append_now(&routed.records, options) {
+        Ok(partition) => match partition.append_now_within(&routed.records, options, allowance) {
             Some(appended) => begun(core, partition, appended),
             None => return false,
         },
@@ -116,12 +141,18 @@ pub(super) fn append_now(core: &ApiCore, part: &mut Part, options: AppendOptions
     true
 }
 
-pub(super) async fn append(core: &ApiCore, part: &mut Part, options: AppendOptions) {
+pub(super) async fn append(
+    core: &ApiCore,
+    part: &mut Part,
+    options: AppendOptions,
+    allowance: &Rc<Allowance>,
+) {
     let Part::Routed(_, routed) = part else { return };
     *part = match appendable(core, routed.key, options.acks) {
         Err(failure) => failure.into(),
         Ok(partition) => {
-            let appended = partition.append_unless_stalled(routed.records.clone(), options).await;
+            let (records, allowance) = (routed.records.clone(), Rc::clone(allowance));
+            let appended = partition.append_unless_stalled(records, options, allowance).await;
             begun(core, partition, appended)
         }
     };
