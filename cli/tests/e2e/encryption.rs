@@ -92,7 +92,9 @@ fn a_certificate_is_who_the_client_is() {
     let topic = unique("tls");
     kcat(&broker, &alice, &["-P", "-t", &topic], "hers\n").expect_success();
     eventually("the topic's line is written", Duration::from_secs(30), || {
-        fs::read_to_string(&audit).ok().filter(|lines| lines.contains(&topic))
+        fs::read_to_string(&audit)
+            .ok()
+            .filter(|text| text.lines().any(|it| it.contains(&topic) && it.contains("\"ok\"")))
     });
     fs::rename(&audit, &rotated).expect("a writable home");
     kcat(&broker, &[], &["-L", "-m", "2"], "").expect_failure();

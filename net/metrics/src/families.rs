@@ -269,7 +269,7 @@ engine::metrics! {
         lines_written: Counter "Lines written to the audit log",
         lines_waiting: Gauge "Lines that wait in memory to be written",
         lines_failed: Counter "Lines that could not be written, once for each attempt; they keep waiting",
-        changes_rejected: Counter "Changes that were rejected because too many lines were waiting",
+        changes_rejected: Counter "Changes that were rejected because the audit log could not be written",
     }
 }
 

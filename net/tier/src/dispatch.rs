@@ -100,7 +100,7 @@ fn start(
     core: &Rc<TierCore>,
     tier: Rc<Tier>,
     request: Box<ManageTierRequest>,
-    audited: Option<PendingLine>,
+    mut audited: Option<PendingLine>,
 ) -> Running {
     let (end, ended) = oneshot::channel();
     let (request, ended) = (Rc::<ManageTierRequest>::from(request), ended.shared());
@@ -112,6 +112,11 @@ fn start(
     };
     let (own, report) = (Rc::clone(core), Rc::clone(&running.report));
     let working = async move {
+        if let Some(line) = &mut audited
+            && let Err(full) = line.record(&own.rt).await
+        {
+            return drop(end.send(Err(full.to_string())));
+        }
         let job = Job { core: &own, tier: &tier, request: &request, report: &report };
         let summary = match request.action {
             action::CHECK => check::run(job).await,

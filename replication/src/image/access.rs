@@ -309,10 +309,12 @@ impl Acls {
         let patterns = [LITERAL, PREFIXED].into_iter().filter_map(|pattern_type| {
             self.index.patterns.get(&(question.resource_type, pattern_type))
         });
+        let allows = |resource_name: &str| {
+            self.decide(&AccessRequest { resource_name, ..*question }) == Verdict::Allowed
+        };
+        // A denial of the name that equals an allowed prefix leaves the longer names allowed.
         patterns.flat_map(|patterns| patterns.by_name.iter()).any(|(name, holders)| {
-            holders.judge(question).0
-                && self.decide(&AccessRequest { resource_name: name, ..*question })
-                    == Verdict::Allowed
+            holders.judge(question).0 && (allows(name) || allows(&format!("{name}\0")))
         })
     }
 

@@ -58,6 +58,10 @@ pub struct NewAcl {
 }
 
 impl Acls {
+    pub(crate) fn get(&self, id: Uuid) -> Option<&Arc<Acl>> {
+        self.by_id.get(&id)
+    }
+
     /// All entries in order of id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Acl>> {
         self.by_id.values()

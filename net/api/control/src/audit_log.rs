@@ -1,7 +1,8 @@
 //! Writes the audit log's line for a request that the API table marks as a change.
 //!
 //! The line is made of the request and its response, on the node that the client is connected to. So it does
-//! not matter who has decided, rejected or repeated the request, and no handler can forget an outcome.
+//! not matter who has decided, rejected or repeated the request, and no handler can forget an outcome. Before that,
+//! the request alone is recorded on the disk, because a crash could lose the line.
 
 mod requests;
 mod responses;
@@ -51,6 +52,11 @@ pub(super) async fn serve(cx: Cx, frame: Frame) -> Reply {
     if let Some(error) = malformed {
         pending.end(audit_outcome(ErrorCode::INVALID_REQUEST));
         return Reply::Close(error);
+    }
+    if cx.may_attempt()
+        && let Err(full) = pending.record(&cx.core.rt).await
+    {
+        return Reply::Close(RequestError::Unaudited(full));
     }
     let reply = unaudited(cx, frame).await;
     // Without a response, such as when the controller has not sent one, the outcome stays unknown.

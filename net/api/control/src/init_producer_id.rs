@@ -8,11 +8,13 @@
 use std::rc::Rc;
 
 use coordinator::host::{CurrentTime, Ticket};
-use coordinator::txn::{self, Producer, Shard, TxnError};
-use net_core::calls::transactions::{InitTxnProducer, TxnProducer};
+use coordinator::txn::{self, Producer, Shard, TxnError, TxnState};
+use engine::ids::CoreId;
+use net_core::calls::transactions::{DescribeTxns, InitTxnProducer, TxnProducer};
 use net_core::conn::reply::Reply;
 use net_core::core::Serve;
-use net_core::error_codes::ToErrorCode;
+use net_core::core::audit::{Line, Outcome, PendingLine, Resource};
+use net_core::error_codes::{ToErrorCode, audit_outcome};
 use wire::error_code::ErrorCode;
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
@@ -52,7 +54,42 @@ async fn init(cx: &Cx, id: &str, request: &InitProducerIdRequest<'_>) -> TxnProd
         timeout_ms: request.transaction_timeout_ms,
         current: Producer { id: request.producer_id, epoch: request.producer_epoch },
     };
-    cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+    let audited = match cx.audit().is_on() && request.producer_id == -1 {
+        true => record_abort(cx, (shard, core), id).await?,
+        false => None,
+    };
+    let outcome = cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    if let Some(line) = audited {
+        line.end(match outcome {
+            // With this error the abort has begun, and its markers are still being written.
+            Ok(_) | Err(ErrorCode::CONCURRENT_TRANSACTIONS) => Outcome::Ok,
+            Err(code) => audit_outcome(code),
+        });
+    }
+    outcome
+}
+
+/// A request without a producer id aborts the id's open transaction, which is how administrators end one. If there
+/// is such a transaction, this records that in the audit log.
+async fn record_abort(
+    cx: &Cx,
+    (shard, core): (i32, CoreId),
+    id: &str,
+) -> Result<Option<PendingLine>, ErrorCode> {
+    // Producers retry this error, and the transaction times out meanwhile.
+    const LATER: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+    let described = cx.call(core, DescribeTxns(vec![(shard, id.to_owned())])).await;
+    let txn = match described.ok().and_then(|mut all| all.pop()).ok_or(LATER)? {
+        Ok(txn) if txn.state == TxnState::Ongoing => txn,
+        Ok(_) | Err(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => return Ok(None),
+        Err(code) => return Err(code),
+    };
+    let resource = Resource::new("transactional_id", id).text("action", "abort");
+    let resources = vec![resource.value("producer_id", &txn.producer.id)];
+    let line = Line::new(cx.actor(), cx.row.key.name(), resources);
+    let mut pending = cx.audit().begin(line).map_err(|_| LATER)?;
+    pending.record(&cx.core.rt).await.map_err(|_| LATER)?;
+    Ok(Some(pending))
 }
 
 async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {

@@ -1,13 +1,14 @@
 //! What handlers need for the audit log, and the lines of denials and of offset commits.
 
-use net_core::core::audit::{Actor, AuditLog, Line, Outcome, Resource};
+use net_core::core::audit::{Actor, AuditLog, AuditLogFull, Line, Outcome, Resource, UNRECORDED};
 use net_core::error_codes::audit_outcome;
 use wire::error_code::ErrorCode;
 use wire::msg::offset_commit::OffsetCommitRequest;
 use wire::primitives::Uuid;
 
-use super::authz::{Operation, ResourceKind};
+use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::facts::denials::acl_name;
+use super::permission::Rule;
 use super::{Changes, Cx};
 
 impl Cx {
@@ -39,6 +40,26 @@ impl Cx {
         }
     }
 
+    /// Whether the client has the request's permission on any resource at all. Other clients can change nothing,
+    /// so their requests are not recorded beforehand, which would let them fill the audit log's disk.
+    #[cold]
+    pub fn may_attempt(&self) -> bool {
+        let on_cluster = |operation| self.may(operation, ResourceKind::Cluster, CLUSTER);
+        let anywhere = |operation| {
+            let kinds = [ResourceKind::Topic, ResourceKind::Group];
+            on_cluster(operation) || kinds.into_iter().any(|kind| self.may_any(operation, kind))
+        };
+        match (self.rule(), self.row.permission.per_resource) {
+            (Rule::Cluster(first, second), _) => {
+                on_cluster(first) || second.is_some_and(on_cluster)
+            }
+            // READ implies DESCRIBE.
+            (Rule::PerResource, Some((Operation::Describe, _))) => anywhere(Operation::Read),
+            (Rule::PerResource, Some((operation, _))) => anywhere(operation),
+            _ => true,
+        }
+    }
+
     /// Counts a denial, unless the request gets a line of its own.
     #[cold]
     #[inline(never)]
@@ -53,25 +74,47 @@ impl Cx {
     }
 }
 
+/// Records a commit that comes from no member before it is made, unless the client has made many just now.
+#[cold]
+pub(super) async fn begin_commit(
+    cx: &Cx,
+    request: &OffsetCommitRequest<'_>,
+) -> Result<(), AuditLogFull> {
+    if !cx.audit().lists_frequent(&commit_summary(cx, request, Outcome::Begun)) {
+        return Ok(());
+    }
+    let line = Line::new(cx.actor(), cx.row.key.name(), offsets(cx, request));
+    let recorded = cx.audit().record(&cx.core.rt, &line).await;
+    recorded.inspect_err(|_| cx.audit().write(&Line { outcome: UNRECORDED, ..line }))
+}
+
 /// Writes the line of a commit that comes from no member. `codes` has the outcome of each partition.
 #[cold]
 pub(super) fn commit(cx: &Cx, request: &OffsetCommitRequest<'_>, codes: &[ErrorCode]) {
-    let group = || Resource::new("group", request.group_id);
-    let (mut resources, mut codes) = (Vec::new(), codes.iter());
-    for topic in &request.topics {
-        let name = cx.audited_topic(topic.name, topic.topic_id);
-        for (partition, code) in topic.partitions.iter().zip(&mut codes) {
-            let resource =
-                group().text("topic", &name).value("partition", &partition.partition_index);
-            let resource = resource.value("offset", &partition.committed_offset);
-            resources.push(resource.ended(audit_outcome(*code)));
-        }
-    }
+    let resources = offsets(cx, request).into_iter().zip(codes);
+    let resources = resources.map(|(it, code)| it.ended(audit_outcome(*code))).collect();
     let line = Line { outcome: Outcome::Ok, ..Line::new(cx.actor(), cx.row.key.name(), resources) };
     // A denial has been counted with the permission that was missing.
     let outcome = line.overall();
     if !matches!(outcome, Outcome::Denied(_)) {
-        let summary = Line::new(line.actor.clone(), line.request, vec![group()]);
-        cx.audit().write_frequent(&line, &Line { outcome, ..summary });
+        cx.audit().write_frequent(&line, &commit_summary(cx, request, outcome));
     }
+}
+
+fn commit_summary(cx: &Cx, request: &OffsetCommitRequest<'_>, outcome: Outcome) -> Line {
+    let group = Resource::new("group", request.group_id);
+    Line { outcome, ..Line::new(cx.actor(), cx.row.key.name(), vec![group]) }
+}
+
+fn offsets(cx: &Cx, request: &OffsetCommitRequest<'_>) -> Vec<Resource> {
+    let mut resources = Vec::new();
+    for topic in &request.topics {
+        let name = cx.audited_topic(topic.name, topic.topic_id);
+        for partition in &topic.partitions {
+            let resource = Resource::new("group", request.group_id).text("topic", &name);
+            let resource = resource.value("partition", &partition.partition_index);
+            resources.push(resource.value("offset", &partition.committed_offset));
+        }
+    }
+    resources
 }

@@ -59,6 +59,12 @@ pub async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
         }
     }
     let count = offsets.len();
+    if is_audited
+        && count > 0
+        && let Err(full) = Box::pin(audit::begin_commit(cx, &request)).await
+    {
+        return Reply::Close(RequestError::Unaudited(full));
+    }
     let parts = match offsets.is_empty() {
         true => Vec::new(),
         false => match commit(cx, &request, offsets).await {

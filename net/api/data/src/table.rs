@@ -35,7 +35,7 @@ macro_rules! every_api {
     CreateTopics: control create_topics(CreateTopicsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Create, Topic)), changes(Always), budget(Admin, 64 KiB);
     DeleteTopics: control delete_topics(DeleteTopicsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Delete, Topic)), changes(Always), budget(Admin, 64 KiB);
     DeleteRecords: control delete_records(DeleteRecordsRequest) ordered, needs(each(Delete, Topic)), changes(Always), budget(Coordinators, 16 KiB);
-    InitProducerId: control init_producer_id(InitProducerIdRequest) ordered, needs(each(IdempotentWrite, Cluster)), changes(Never), budget(Coordinators, 4 KiB);
+    InitProducerId: control init_producer_id(InitProducerIdRequest) ordered, needs(each(IdempotentWrite, Cluster)), changes(ByHandler), budget(Coordinators, 4 KiB);
     OffsetForLeaderEpoch: control offset_for_leader_epoch(OffsetForLeaderEpochRequest) ordered, needs(each(Describe, Topic)), changes(Never), budget(Reads, 16 KiB);
     AddPartitionsToTxn: data add_partitions_to_txn(AddPartitionsToTxnRequest) ordered, needs(each(Write, TransactionalId).since(4, cluster(ClusterAction))), changes(Never), budget(Coordinators, 16 KiB);
     AddOffsetsToTxn: control add_offsets_to_txn(AddOffsetsToTxnRequest) ordered, needs(each(Write, TransactionalId)), changes(Never), budget(Coordinators, 4 KiB);

@@ -39,6 +39,8 @@ pub struct Resource {
 /// How something ended. A text is the name of an error, and never its message, which may quote a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
+    /// The change is about to be tried. A later line has its outcome, unless the node crashes.
+    Begun,
     Ok,
     Denied(&'static str),
     Failed(&'static str),
@@ -112,6 +114,18 @@ impl Resource {
         let mut fields = String::from("\"type\":");
         push_text(&mut fields, kind);
         Self { fields, outcome: None }.text("name", name)
+    }
+
+    /// An ACL or a filter for ACLs, with the protocol's codes.
+    pub fn acl(kind: &str, [name, principal, host]: [&str; 3], codes: [i8; 4]) -> Self {
+        let [resource_type, pattern, operation, permission] = codes;
+        Self::new(kind, name)
+            .text("resource_type", named(RESOURCE_TYPES, resource_type))
+            .text("pattern", named("UNKNOWN ANY MATCH LITERAL PREFIXED", pattern))
+            .text("principal", principal)
+            .text("host", host)
+            .text("operation", named(OPERATIONS, operation))
+            .text("permission", named("UNKNOWN ANY DENY ALLOW", permission))
     }
 
     /// Adds a field. Never pass a config's value or another secret.
@@ -237,6 +251,7 @@ impl Line {
         let (name, error) = match outcome {
             Outcome::Ok if self.is_dry_run => ("validated", ""),
             Outcome::Ok => ("ok", ""),
+            Outcome::Begun => ("begun", ""),
             Outcome::Partial => ("partial", ""),
             Outcome::Denied(error) => ("denied", error),
             Outcome::Failed(error) => ("failed", error),
@@ -247,6 +262,11 @@ impl Line {
             let _ = write!(out, ",\"error\":\"{error}\"");
         }
     }
+}
+
+/// The word at the position `code`.
+pub fn named(names: &'static str, code: i8) -> &'static str {
+    usize::try_from(code).ok().and_then(|at| names.split(' ').nth(at)).unwrap_or("UNKNOWN")
 }
 
 fn push_optional(out: &mut String, text: Option<String>) {
@@ -309,6 +329,10 @@ fn push_text(out: &mut String, text: &str) {
 
 /// A longer text is cut.
 pub const TEXT_BYTES_MAX: usize = 512;
+const RESOURCE_TYPES: &str =
+    "UNKNOWN ANY TOPIC GROUP CLUSTER TRANSACTIONAL_ID DELEGATION_TOKEN USER";
+const OPERATIONS: &str = "UNKNOWN ANY ALL READ WRITE CREATE DELETE ALTER DESCRIBE CLUSTER_ACTION \
+    DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE CREATE_TOKENS DESCRIBE_TOKENS TWO_PHASE_COMMIT";
 const GROUPS_BYTES_MAX: usize = 1 << 10;
 /// Enough for all keys of a broker's configuration.
 const LIST_BYTES_MAX: usize = 16 << 10;

@@ -1,5 +1,6 @@
 //! The audit log's queue. Any thread adds lines, and one thread outside the cores writes them.
 //!
+//! A change is made only after a line that announces it is on the disk: see [`AuditLog::record`].
 //! A change is never dropped: while the queue is full, [`AuditLog::begin`] rejects new ones. Logins and
 //! requests that have changed nothing get only half of the queue, and are counted beyond that.
 
@@ -9,10 +10,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use engine::meter::{Metrics, Snapshot};
+use engine::rt::Rt;
 use lean::SortedMap;
 use net_metrics::families::AuditMetrics;
 
-pub use crate::calls::audit::{Actor, Line, Outcome, Resource};
+pub use crate::calls::audit::{Actor, Line, Outcome, Resource, named};
 
 /// A node's audit log. The default is off, and ignores all lines.
 #[derive(Clone, Default)]
@@ -28,8 +30,9 @@ pub struct PendingLine {
 /// Why a change was not begun.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the audit log has {} MiB of lines that it cannot write, so changes are rejected; check the \
-     disk of odradek.audit.log",
+    "the audit log has not been written for {} s, or has {} MiB of lines waiting, so changes are \
+     rejected; check the disk of odradek.audit.log",
+    WAIT_MAX.as_secs(),
     BYTES_MAX >> 20
 )]
 pub struct AuditLogFull;
@@ -50,6 +53,8 @@ struct State {
     bytes: usize,
     /// When a line was last written, or added to an empty queue.
     moved_ms: i64,
+    /// A change has waited in vain, and no line was written since.
+    is_overdue: bool,
     /// What may repeat, by the fields of its line, since the counts were last written.
     repeated: SortedMap<String, Repeated>,
     repeated_bytes: usize,
@@ -79,7 +84,10 @@ impl AuditLog {
 
     /// Whether changes are rejected.
     pub fn is_full(&self) -> bool {
-        self.0.as_ref().is_some_and(|it| it.state().bytes >= BYTES_MAX)
+        self.0
+            .as_ref()
+            .map(|it| it.state())
+            .is_some_and(|it| it.is_overdue || it.bytes >= BYTES_MAX)
     }
 
     /// How long lines have waited while none was written. A disk that hangs gives no error.
@@ -89,7 +97,7 @@ impl AuditLog {
         if state.bytes == 0 { 0 } else { ((shared.clock)() - state.moved_ms).max(0) }
     }
 
-    /// Call this before a change is made.
+    /// Call this when a change is requested, and [`PendingLine::record`] before it is made.
     pub fn begin(&self, line: Line) -> Result<PendingLine, AuditLogFull> {
         self.admit(&line.actor, line.request)?;
         Ok(PendingLine { log: self.clone(), line: Some(line) })
@@ -101,9 +109,35 @@ impl AuditLog {
             return Ok(());
         };
         shared.state().metrics.changes_rejected.inc();
-        let outcome = Outcome::Failed("AUDIT_LOG_FULL");
-        self.count(&Line { outcome, ..Line::new(actor.clone(), request, Vec::new()) });
+        self.count(&Line { outcome: UNRECORDED, ..Line::new(actor.clone(), request, Vec::new()) });
         Err(AuditLogFull)
+    }
+
+    /// Writes `line` with the outcome `begun`, and waits until it is on the disk. The change must not be made after
+    /// an error. A shortage that ends in time only delays it.
+    pub async fn record(&self, rt: &Rt, line: &Line) -> Result<(), AuditLogFull> {
+        let Some(shared) = self.0.as_ref().filter(|_| !line.is_dry_run) else { return Ok(()) };
+        let parts = Line { outcome: Outcome::Begun, ..line.clone() }.parts();
+        let end = {
+            let mut state = shared.state();
+            parts.iter().for_each(|fields| shared.push(&mut state, fields));
+            state.metrics.lines_written.get() + state.lines.len() as u64
+        };
+        let (deadline, mut pause) = (rt.now() + WAIT_MAX, POLL_MIN);
+        loop {
+            // Polls, because waiters belong to one core, and the writer is another thread.
+            rt.sleep(pause).await;
+            pause = (pause * 2).min(POLL_MAX);
+            let mut state = shared.state();
+            if state.metrics.lines_written.get() >= end {
+                return Ok(());
+            }
+            if state.is_overdue || rt.now() >= deadline {
+                state.is_overdue = true;
+                state.metrics.changes_rejected.inc();
+                return Err(AuditLogFull);
+            }
+        }
     }
 
     /// Adds the line of a change that was admitted, whatever the queue holds by now. Anybody can cause a
@@ -155,14 +189,17 @@ impl AuditLog {
     /// Like [`Self::write`], for a change that programs make all the time. After a few lines with the same
     /// `summary`, only that is counted.
     pub fn write_frequent(&self, line: &Line, summary: &Line) {
-        let Some(shared) = &self.0 else { return };
-        let (fields, now_ms) = (summary.brief(), (shared.clock)());
-        let mut state = shared.state();
-        let is_listed = !state.can_count(&fields) || state.is_listed(&fields, FREQUENT_MAX, now_ms);
-        drop(state);
-        if is_listed {
+        if self.lists_frequent(summary) {
             self.write(line);
         }
+    }
+
+    /// Whether a frequent change with this `summary` gets a line of its own. Otherwise it is counted.
+    pub fn lists_frequent(&self, summary: &Line) -> bool {
+        let Some(shared) = &self.0 else { return false };
+        let (fields, now_ms) = (summary.brief(), (shared.clock)());
+        let mut state = shared.state();
+        !state.can_count(&fields) || state.is_listed(&fields, FREQUENT_MAX, now_ms)
     }
 
     /// Turns the counts into lines, and begins to count anew. A queue without room delays that, unless this is
@@ -198,7 +235,7 @@ impl AuditLog {
         let bytes: usize = state.lines.drain(..written).map(|line| line.len()).sum();
         state.bytes -= bytes;
         if written > 0 {
-            state.moved_ms = (shared.clock)();
+            (state.moved_ms, state.is_overdue) = ((shared.clock)(), false);
         }
         state.metrics.lines_written.add(written as u64);
         state.metrics.lines_failed.add(failed as u64);
@@ -222,6 +259,12 @@ impl std::fmt::Debug for AuditLog {
 impl PendingLine {
     pub fn line(&mut self) -> &mut Line {
         self.line.as_mut().expect("only the end takes the line")
+    }
+
+    /// See [`AuditLog::record`]. After an error the line says that the change has failed.
+    pub async fn record(&mut self, rt: &Rt) -> Result<(), AuditLogFull> {
+        let log = self.log.clone();
+        log.record(rt, self.line()).await.inspect_err(|_| self.line().outcome = UNRECORDED)
     }
 
     /// Writes the line with this outcome.
@@ -315,6 +358,12 @@ fn time(unix_ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
+/// The outcome of a change that was rejected, because the log cannot be written.
+pub const UNRECORDED: Outcome = Outcome::Failed("AUDIT_LOG_FULL");
+/// How long a change waits for the disk. It is well below the clients' timeouts.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const POLL_MIN: Duration = Duration::from_micros(500);
+const POLL_MAX: Duration = Duration::from_millis(16);
 /// Changes are rejected while the queue has so many bytes.
 const BYTES_MAX: usize = 16 << 20;
 /// Room for about a thousand different lines that are being counted.

@@ -148,8 +148,7 @@ async fn send_queued(core: Rc<ControllerCore>) {
     while let Some((topics, creation)) = next() {
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         let created = if core.rt.now().since(creation.began) < QUEUED_MAX {
-            let request = CreateTopics { topics, validate_only: false };
-            CreateTopics::serve(Rc::clone(&core), request).await
+            record_and_create(&core, creation.by.as_ref(), topics).await
         } else {
             Err(ProposeError::Unreachable("earlier topics are still being created".to_owned()))
         };
@@ -157,6 +156,23 @@ async fn send_queued(core: Rc<ControllerCore>) {
         state.end(&creation, &names, created, core.rt.now());
     }
     state.senders.update(|count| count - 1);
+}
+
+/// The topics that a node or a group needs are created even if the audit log cannot record them.
+async fn record_and_create(
+    core: &Rc<ControllerCore>,
+    by: Option<&Actor>,
+    topics: Vec<NewTopic>,
+) -> TopicsCreated {
+    let resources = topics.iter().map(|it| Resource::new("topic", &it.name)).collect();
+    let line = Line::new(by.cloned().unwrap_or_else(Actor::nobody), AUDITED, resources);
+    if let Err(full) = core.node.diagnostics.audit.record(&core.rt, &line).await
+        && by.is_some()
+        && !topics.iter().all(|topic| topic.internal)
+    {
+        return Err(ProposeError::Unreachable(full.to_string()));
+    }
+    CreateTopics::serve(Rc::clone(core), CreateTopics { topics, validate_only: false }).await
 }
 
 /// Writes the audit log's line for topics that were created without a client's CreateTopics.

@@ -18,6 +18,7 @@ mod auto_join;
 mod balance;
 mod catch_up;
 pub mod check;
+mod copied_acls;
 pub mod duplicate;
 mod fast_fencing;
 mod incidents;

@@ -15,6 +15,7 @@ use net_core::calls::metadata::{
 };
 use net_core::calls::quorum::{GetQuorumLeader, Leader};
 use net_core::core::Serve;
+use net_core::core::audit::Outcome;
 use replication::controller::Rejection;
 use replication::controller::acls::{CreateAcls, DeleteAcls};
 use replication::controller::activate::RegisterController;
@@ -32,9 +33,9 @@ use replication::controller::tokens::{ChangeToken, CreateToken};
 use replication::controller::update_features::UpdateFeatures;
 use wire::msg::report_mirror::RejectedTopic;
 
-use super::ControllerCore;
 use super::remote::{RemoteCall, active_controller};
 use super::voters::endpoint;
+use super::{ControllerCore, copied_acls};
 
 /// Serves a request on the active controller, wherever it is: `Request => Response = |active, request| future`.
 macro_rules! served {
@@ -132,10 +133,20 @@ decided! { propose_only:
     };
     net_core::calls::metadata::NoteSchemaId => Result<(), ProposeError> =
         |controller, _turn, request| controller.note_schema_id(request.0);
-    ReportMirror => MirrorReported = |controller, turn, request| {
-        controller.report_mirror(turn, &request.into_report()).map(|outcome| outcome.map(rejected_topics))
-    };
 }
+
+served!(ReportMirror => MirrorReported = |active, request| async {
+    let report = request.into_report();
+    let audited = copied_acls::record(&active, &report).await?;
+    let decided = active.propose_only(move |controller, turn| {
+        controller.report_mirror(turn, &report).map(|outcome| outcome.map(rejected_topics))
+    });
+    let decided = decided.await?;
+    if let Some(line) = audited {
+        line.end(if decided.is_ok() { Outcome::Ok } else { Outcome::Failed("") });
+    }
+    Ok(decided)
+});
 
 fn rejected_topics(all: Vec<(String, Rejection)>) -> Vec<RejectedTopic> {
     let rejected = |(name, rejection): (String, Rejection)| {

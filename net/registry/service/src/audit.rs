@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use net_core::core::Core;
 use net_core::core::audit::{Actor, AuditLog, AuditLogFull, Line, Outcome, PendingLine, Resource};
 use registry_rules::{Request, Response};
 
@@ -30,6 +31,18 @@ impl AuditedCall {
         Ok(Self(Mutex::new(Some(pending))))
     }
 
+    /// Call this when the call has turned out to be allowed, and to need a write.
+    pub(super) async fn record(&self, core: &Core) -> Result<(), Response> {
+        let line = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_mut()
+            .map(|it| it.line().clone());
+        let Some(line) = line else { return Ok(()) };
+        core.node.diagnostics.audit.record(&core.rt, &line).await.map_err(|full| unrecorded(&full))
+    }
+
     pub(super) fn end(&self, response: &Response) {
         let pending = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut pending) = pending else { return };
@@ -45,6 +58,10 @@ impl AuditedCall {
             _ => Outcome::Unknown(""),
         });
     }
+}
+
+pub(super) fn unrecorded(full: &AuditLogFull) -> Response {
+    Response::error(503, &format!("Nothing was changed: {full}"))
 }
 
 /// Counts the denial of a call that is no change.

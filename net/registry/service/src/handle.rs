@@ -125,7 +125,7 @@ impl Registry {
         Box::pin(async move {
             let audited = match AuditedCall::begin(&log, actor.as_ref(), &request) {
                 Ok(audited) => audited,
-                Err(full) => return Response::error(503, &format!("Nothing was changed: {full}")),
+                Err(full) => return audit::unrecorded(&full),
             };
             let call = Arc::new(Call { request, caller, audited });
             let response = registry.respond(Arc::clone(&call)).await.unwrap_or_else(|error| error);

@@ -146,7 +146,10 @@ impl Shell {
         let decision = decided.ok_or_else(|| self.timed_out("Cannot catch up", None))??;
         match decision.step {
             Step::Respond(response) => Ok(response),
-            _ => Box::pin(self.write(call, decision, deadline)).await,
+            _ => {
+                call.audited.record(&self.core).await?;
+                Box::pin(self.write(call, decision, deadline)).await
+            }
         }
     }
 

@@ -7,13 +7,30 @@ use wire::record::metadata::{
 };
 
 use super::forbidden;
-use super::report::Effects;
+use super::report::{Effects, MirrorReport};
 use crate::controller::acls::{DENY, LITERAL, NewAcl};
-use crate::controller::{Controller, OperationContext, Rejection};
+use crate::controller::{Controller, Decision, OperationContext, Rejection};
 use crate::image::Acl;
 use crate::mirror::{Mirror, MirrorFilters, TopicState};
 
 impl Controller {
+    /// The ACLs that a report with nothing but ACLs would add (`true`) and delete. It changes nothing.
+    pub fn preview_acls(
+        &mut self,
+        turn: &mut OperationContext<'_>,
+        report: &MirrorReport,
+    ) -> Decision<Vec<(bool, SourceAcl)>> {
+        let records = self.read_report(turn, report).map(|it| it.0.records).unwrap_or_default();
+        let changes = records.into_iter().filter_map(|record| match record {
+            MetadataRecord::AccessControlEntry(it) => Some((true, recorded_acl(it))),
+            MetadataRecord::RemoveAccessControlEntry(it) => {
+                Some((false, source_acl(self.image.acls().get(it.id)?)))
+            }
+            _ => None,
+        });
+        Decision::unchanged(changes.collect())
+    }
+
     /// Adds the ACLs that are missing, and deletes the mirror's own copies that the source lacks. An ACL that
     /// the mirror does not follow any more stays as it is.
     pub(super) fn copy_acls(
@@ -109,6 +126,18 @@ fn new_acl(acl: &SourceAcl) -> NewAcl {
         host,
         operation,
         permission_type,
+    }
+}
+
+fn recorded_acl(record: AccessControlEntryRecord) -> SourceAcl {
+    SourceAcl {
+        resource_type: record.resource_type,
+        resource_name: record.resource_name,
+        pattern_type: record.pattern_type,
+        principal: record.principal,
+        host: record.host,
+        operation: record.operation,
+        permission_type: record.permission_type,
     }
 }
 

@@ -110,7 +110,7 @@ impl Controller {
         self.whole(decision)
     }
 
-    fn read_report(
+    pub(super) fn read_report(
         &mut self,
         turn: &mut OperationContext<'_>,
         report: &MirrorReport,

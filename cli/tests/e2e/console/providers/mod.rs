@@ -142,7 +142,8 @@ impl Site {
             [("orders-1", "ok", true), ("orders-2", "ok", true), ("orders-3", "denied", false)]
         {
             let about = lines.iter().filter(|line| line["resources"].to_string().contains(topic));
-            let about = about.filter(|line| line["request"] == "CreateTopics");
+            let about = about
+                .filter(|line| line["request"] == "CreateTopics" && line["outcome"] != "begun");
             let found: Vec<_> = about.map(|it| (it["outcome"].as_str(), is_member(it))).collect();
             assert_eq!(found, [(Some(outcome), was_member)], "{topic} in\n{text}");
         }

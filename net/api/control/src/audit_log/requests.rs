@@ -3,7 +3,7 @@
 
 use net_core::conn::read::Frame;
 use net_core::conn::reply::RequestError;
-use net_core::core::audit::Resource;
+use net_core::core::audit::{Resource, named};
 use wire::api_key::ApiKey;
 use wire::list::List;
 use wire::msg::alter_client_quotas::EntityData;
@@ -160,7 +160,7 @@ impl Requested {
         for it in &request.creations {
             let codes =
                 [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type];
-            self.add_next(acl("acl", [it.resource_name, it.principal, it.host], codes));
+            self.add_next(Resource::acl("acl", [it.resource_name, it.principal, it.host], codes));
         }
     }
 
@@ -169,7 +169,7 @@ impl Requested {
             let texts = [it.resource_name_filter, it.principal_filter, it.host_filter];
             let codes =
                 [it.resource_type_filter, it.pattern_type_filter, it.operation, it.permission_type];
-            self.add_next(acl("acl_filter", texts.map(Option::unwrap_or_default), codes));
+            self.add_next(Resource::acl("acl_filter", texts.map(Option::unwrap_or_default), codes));
         }
     }
 
@@ -406,24 +406,3 @@ pub(super) fn entity(parts: &List<'_, EntityData<'_>>) -> String {
     // The response may have the parts in another order.
     parts.collect::<lean::SortedSet<_>>().into_iter().collect::<Vec<_>>().join(",")
 }
-
-pub(super) fn acl(kind: &str, [name, principal, host]: [&str; 3], codes: [i8; 4]) -> Resource {
-    let [resource_type, pattern, operation, permission] = codes;
-    Resource::new(kind, name)
-        .text("resource_type", named(RESOURCE_TYPES, resource_type))
-        .text("pattern", named("UNKNOWN ANY MATCH LITERAL PREFIXED", pattern))
-        .text("principal", principal)
-        .text("host", host)
-        .text("operation", named(OPERATIONS, operation))
-        .text("permission", named("UNKNOWN ANY DENY ALLOW", permission))
-}
-
-/// The word at the position `code`.
-fn named(names: &'static str, code: i8) -> &'static str {
-    usize::try_from(code).ok().and_then(|at| names.split(' ').nth(at)).unwrap_or("UNKNOWN")
-}
-
-const RESOURCE_TYPES: &str =
-    "UNKNOWN ANY TOPIC GROUP CLUSTER TRANSACTIONAL_ID DELEGATION_TOKEN USER";
-const OPERATIONS: &str = "UNKNOWN ANY ALL READ WRITE CREATE DELETE ALTER DESCRIBE CLUSTER_ACTION \
-    DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE CREATE_TOKENS DESCRIBE_TOKENS TWO_PHASE_COMMIT";

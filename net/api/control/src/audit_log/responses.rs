@@ -11,7 +11,7 @@ use wire::header::ResponseHeader;
 use wire::msg::*;
 use wire::schema;
 
-use super::requests::{acl, entity, partition};
+use super::requests::{entity, partition};
 use super::{Key, key};
 
 /// What a response says.
@@ -153,7 +153,8 @@ impl Responded {
             self.add_next(filter.error_code);
             for it in &filter.matching_acls {
                 let codes = [it.resource_type, it.pattern_type, it.operation, it.permission_type];
-                let deleted = acl("acl", [it.resource_name, it.principal, it.host], codes);
+                let deleted =
+                    Resource::acl("acl", [it.resource_name, it.principal, it.host], codes);
                 self.more.push(deleted.ended(audit_outcome(ErrorCode(it.error_code))));
             }
         }

@@ -76,6 +76,11 @@ async fn create(cx: &Cx, topics: Vec<TopicInfo>) -> Option<String> {
         Ok(pending) => pending,
         Err(full) => return Some(full.to_string()),
     };
+    if let Some(pending) = &mut pending
+        && let Err(full) = pending.record(&cx.core.rt).await
+    {
+        return Some(full.to_string());
+    }
     let topics = topics.into_iter().map(new_topic).collect();
     let outcomes = match cx.change(CreateTopics { topics, validate_only: false }).await {
         Ok(outcomes) => outcomes,

@@ -11,6 +11,7 @@ use super::*;
 use crate::testing::Lines;
 use crate::tests::acls::AUTHORIZER;
 use crate::tests::configs::{alter, describe};
+use crate::tests::permissions::audit::Disk;
 
 impl Sites {
     pub(super) fn create(
@@ -168,6 +169,28 @@ fn a_denied_topic_neither_fails_nor_holds_up_others_and_acls_are_copied() {
         sites.problems(),
         ["hidden", "unreadable"].map(|it| (it.to_owned(), problem::DENIED))
     );
+}
+
+#[test]
+fn a_copied_acl_is_in_the_audit_log() {
+    let settings = [AUTHORIZER, "allow.everyone.if.no.acl.found=true", "odradek.audit.log=log"];
+    let sites = Sites::start(3, &settings, &["odradek.audit.log=off"]);
+    let (rt, logs) =
+        (sites.world.client_rt(), sites.handles.iter().map(|it| it.audit.clone()).collect());
+    let disk = sites.run(async move { Disk::start(&rt, logs) });
+    sites.add_acl("t", 2, 3);
+    sites.create_mirror(COPY[0], SOURCE, &[("acls.include", "t")]);
+    sites.until(vec!["t".to_owned()], || sites.acls());
+    sites.world.run_for(2 * SECOND);
+    let lines = disk.lines.take();
+    let copies: Vec<_> = lines.iter().filter(|it| it.contains("CopyAcls")).collect();
+    assert_eq!(copies.len(), 2, "{lines:#?}");
+    for (line, outcome) in copies.into_iter().zip(["begun", "ok"]) {
+        assert!(
+            line.contains(&format!(r#""action":"create","mirror":"m","outcome":"{outcome}""#)),
+            "{line}"
+        );
+    }
 }
 
 #[test]

@@ -1,12 +1,14 @@
-//! The audit log of whole clusters. A simulated node has no thread that writes it, so the tests take its lines
-//! from the queue.
+//! The audit log of whole clusters. A simulated node has no thread that writes it, so a task of the test takes its
+//! lines from the queue.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 use api_data::TABLE;
 use engine::rt::sim::Crash;
 use net_core::calls::connections::Principal;
-use net_core::core::audit::{Actor, Line, Outcome, Resource};
+use net_core::core::audit::{Actor, AuditLog, Line, Outcome, Resource};
 use net_core::core::authorizer::{Operation, ResourceKind};
 use registry_service::Caller;
 use wire::api_key::ApiKey as Api;
@@ -21,6 +23,7 @@ use super::requests::Value::{Null, Number, Text};
 use super::requests::{Fields, Request, Response};
 use crate::testing::Client;
 use crate::tests::registry_shell::REGISTRY;
+use crate::tests::transactions;
 
 /// The APIs whose requests are all changes, listed independently of the API table.
 const CHANGES: &str = "CreateTopics DeleteTopics CreatePartitions DeleteRecords AlterConfigs \
@@ -29,6 +32,7 @@ const CHANGES: &str = "CreateTopics DeleteTopics CreatePartitions DeleteRecords 
     AlterPartitionReassignments WriteTxnMarkers DeleteGroups OffsetDelete AlterShareGroupOffsets \
     DeleteShareGroupOffsets UpdateFeatures UnregisterBroker UnregisterController AddRaftVoter \
     RemoveRaftVoter AlterMirror";
+const BEGUN: &str = r#""outcome":"begun""#;
 /// The fields that make a change of other requests.
 const VARIANTS: &[(Api, Fields)] = &[
     (Api::OffsetCommit, &[("generation_id_or_member_epoch", Number(-1)), ("member_id", Text(""))]),
@@ -38,9 +42,41 @@ const VARIANTS: &[(Api, Fields)] = &[
     (Api::ManageTier, &[("action", Number(2))]),
 ];
 
+/// Stands for the writers and the disks of some audit logs.
+#[derive(Default)]
+pub(in crate::tests) struct Disk {
+    logs: Vec<AuditLog>,
+    pub(in crate::tests) lines: RefCell<Vec<String>>,
+    hangs: Cell<bool>,
+}
+
+impl Disk {
+    pub(in crate::tests) fn start(rt: &engine::rt::Rt, logs: Vec<AuditLog>) -> Rc<Self> {
+        let disk = Rc::new(Self { logs, ..Self::default() });
+        let (own, timer) = (Rc::clone(&disk), rt.clone());
+        let writing = async move {
+            loop {
+                timer.sleep(Duration::from_millis(20)).await;
+                own.write();
+            }
+        };
+        rt.spawn("audit logs", writing).detach();
+        disk
+    }
+
+    fn write(&self) {
+        for log in self.logs.iter().filter(|_| !self.hangs.get()) {
+            let lines = log.oldest(usize::MAX, Duration::ZERO);
+            log.note_written(lines.len(), 0);
+            self.lines.borrow_mut().extend(lines.iter().map(|line| line.trim_end().to_owned()));
+        }
+    }
+}
+
 struct Audited {
     cluster: Cluster,
     nodes: usize,
+    disk: Rc<Disk>,
 }
 
 impl Audited {
@@ -54,6 +90,8 @@ impl Audited {
         ];
         cluster.settings.extend(own.iter().chain(settings).map(|it| (*it).to_owned()));
         cluster.start_all();
+        let logs = (0..roles.len()).map(|node| cluster.handle(node).audit.clone()).collect();
+        let disk = cluster.run(async move |rt| Disk::start(&rt, logs));
         let addr = cluster.broker(roles.len() - 1);
         cluster.run(async move |rt| {
             let mut admin = log_in(&rt, addr, "admin").await;
@@ -62,21 +100,34 @@ impl Audited {
                 find_coordinator(&rt, &mut admin, key_type).await;
             }
         });
-        let it = Self { cluster, nodes: roles.len() };
+        let it = Self { cluster, nodes: roles.len(), disk };
         it.all_lines();
         it
     }
 
     /// Takes the lines of all nodes, with their counts.
+    fn with_begun_lines(&self) -> Vec<String> {
+        self.disk.logs.iter().for_each(|log| log.end_counting(true));
+        self.disk.write();
+        self.disk.lines.take()
+    }
+
+    /// The same without the lines that announce a change. Each change that was made must have had one.
     fn all_lines(&self) -> Vec<String> {
-        let mut all = Vec::new();
-        for log in (0..self.nodes).map(|node| &self.cluster.handle(node).audit) {
-            log.end_counting(true);
-            let lines = log.oldest(usize::MAX, Duration::ZERO);
-            log.note_written(lines.len(), 0);
-            all.extend(lines.iter().map(|line| line.trim_end().to_owned()));
+        let (begun, ended): (Vec<_>, Vec<_>) =
+            self.with_begun_lines().into_iter().partition(|it| it.contains(BEGUN));
+        let request =
+            |line: &str| line.split(r#""request":"#).nth(1)?.split(',').next().map(str::to_owned);
+        for line in
+            ended.iter().filter(|it| it.contains(r#""outcome":"ok""#) && !it.contains(r#""Login""#))
+        {
+            assert!(
+                begun.iter().any(|it| request(it) == request(line))
+                    || line.contains(r#""SchemaRegistry""#),
+                "{line}"
+            );
         }
-        all
+        ended
     }
 
     /// The same without logins.
@@ -180,7 +231,10 @@ fn each_change_of_the_registrys_routes_writes_exactly_one_line() {
     assert_eq!(it.call_registry("admin", "POST", "/subjects/a%22/versions".to_owned()), 200);
     let registered =
         r#""name":"a\"","method":"POST","path":"/subjects/a%22/versions","status":200,"id":1"#;
-    assert_eq!(it.lines().iter().filter(|line| line.contains(registered)).count(), 1);
+    let lines = it.with_begun_lines();
+    let count =
+        |part| lines.iter().filter(|it| it.contains("/subjects/a") && it.contains(part)).count();
+    assert_eq!((count(BEGUN), count(registered)), (1, 1));
     for (method, pattern, is_change) in registry_service::routes() {
         let filled = pattern.split('/').map(|part| if part.len() == 1 { "1" } else { part });
         let target = format!("/{}", filled.collect::<Vec<_>>().join("/"));
@@ -237,8 +291,8 @@ fn a_forwarded_change_has_each_resources_outcome_and_no_value() {
     }
     it.cluster.crash(0, Crash::Kill);
     assert_eq!(create(&it.cluster, false), None, "the request times out");
-    let lines = it.cluster.handle(1).audit.oldest(usize::MAX, Duration::ZERO);
-    assert_eq!(lines.iter().filter(|it| it.ends_with("}],\"outcome\":\"unknown\"}\n")).count(), 1);
+    let lines = it.lines();
+    assert_eq!(lines.iter().filter(|it| it.ends_with("}],\"outcome\":\"unknown\"}")).count(), 1);
 }
 
 #[test]
@@ -290,10 +344,66 @@ fn logins_are_listed_and_repetitions_are_counted() {
     assert_eq!((count(&["guessed"]), count(&["secret"])), (0, 0));
 }
 
-/// Nothing takes the lines here, as when the log's disk hangs.
+#[test]
+fn a_change_waits_for_its_line_and_is_not_made_without_it() {
+    let it = Audited::start(&[CONTROLLER, BROKER], &[]);
+    let (addr, delete) = (it.cluster.broker(1), Request::new(Api::DeleteTopics, 5, &[]));
+    let exists = || {
+        let metadata = Request::new(Api::Metadata, 9, &[]);
+        it.send("admin", metadata).expect("a response").errors.is_empty()
+    };
+    it.disk.hangs.set(true);
+    assert!(it.send("admin", delete).is_none() && exists());
+    assert!(it.cluster.handle(1).audit.is_full(), "further changes are rejected at once");
+    it.disk.hangs.set(false);
+    let lines = it.with_begun_lines();
+    let count =
+        |part| lines.iter().filter(|it| it.contains("DeleteTopics") && it.contains(part)).count();
+    assert_eq!((count(BEGUN), count("AUDIT_LOG_FULL")), (1, 1), "{lines:#?}");
+
+    assert_eq!(it.send("eve", delete).expect("a response").errors.len(), 1);
+    assert!(!it.with_begun_lines().iter().any(|it| it.contains(BEGUN)), "eve may change nothing");
+
+    it.disk.hangs.set(true);
+    let disk = Rc::clone(&it.disk);
+    let deleted = it.cluster.run(async move |rt| {
+        let admin = log_in(&rt, addr, "admin").await;
+        let recovers = async {
+            rt.sleep(Duration::from_secs(5)).await;
+            disk.hangs.set(false);
+        };
+        futures_util::future::join(delete.send(&admin), recovers).await.0
+    });
+    assert!(
+        deleted.expect("a response").errors.is_empty() && !exists(),
+        "a short stall only delays it"
+    );
+}
+
+#[test]
+fn the_abort_of_an_open_transaction_by_a_new_producer_is_a_change() {
+    let it = Audited::start(&[BOTH], &[]);
+    let addr = it.cluster.broker(0);
+    it.cluster.run(async move |rt| {
+        let mut admin = log_in(&rt, addr, "admin").await;
+        transactions::init(&mut admin, "idle").await;
+        transactions::init(&mut admin, "idle").await;
+        let producer = transactions::init(&mut admin, "open").await;
+        let written = transactions::write(&mut admin, 12, "open", producer, 0, &[0]).await;
+        assert_eq!(written, [ErrorCode::NONE]);
+        transactions::init(&mut admin, "open").await;
+    });
+    let line = it.only_line();
+    assert!(
+        line.contains(r#""name":"open","action":"abort""#) && line.contains(r#""ok""#),
+        "{line}"
+    );
+}
+
 #[test]
 fn a_full_queue_stops_changes_but_neither_logins_nor_records() {
     let it = Audited::start(&[BOTH], &[REGISTRY]);
+    it.disk.hangs.set(true);
     let log = &it.cluster.handle(0).audit;
     let resources = vec![Resource::new("topic", &"t".repeat(500)); 100];
     let mut waiting = 0;
@@ -311,7 +421,11 @@ fn a_full_queue_stops_changes_but_neither_logins_nor_records() {
     assert_eq!(produced, (ErrorCode::NONE, 0), "the topic is still there");
     assert_eq!(it.cluster.series(0, "odradek_audit_lines_waiting"), waiting);
     assert_eq!(it.cluster.series(0, "odradek_audit_changes_rejected_total"), 3);
-    assert_eq!(it.lines().iter().filter(|line| line.contains("AUDIT_LOG_FULL")).count(), 3);
+    it.disk.hangs.set(false);
+    assert_eq!(
+        it.with_begun_lines().iter().filter(|line| line.contains("AUDIT_LOG_FULL")).count(),
+        3
+    );
     assert_eq!(it.send("admin", delete).expect("a response").errors, []);
     assert!(it.only_line().contains(r#""name":"t","outcome":"ok""#));
 }
