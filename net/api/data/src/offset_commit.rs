@@ -59,11 +59,12 @@ pub async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
         }
     }
     let count = offsets.len();
-    if is_audited
-        && count > 0
-        && let Err(full) = Box::pin(audit::begin_commit(cx, &request)).await
-    {
-        return Reply::Close(RequestError::Unaudited(full));
+    if cx.audit().is_on() && count > 0 {
+        // The commit is sent in the poll that releases the lock, so no later one overtakes it.
+        let _in_order = cx.conn.audited_commits.lock().await;
+        if is_audited && let Err(full) = Box::pin(audit::begin_commit(cx, &request)).await {
+            return Reply::Close(RequestError::Unaudited(full));
+        }
     }
     let parts = match offsets.is_empty() {
         true => Vec::new(),

@@ -323,7 +323,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
 
     /// Whether the client is throttled by a quota. What it sends meanwhile stays in the socket.
     fn is_muted(&mut self, cx: &mut Context<'_>) -> bool {
-        match self.conn.muted.get() {
+        match self.conn.throttle.muted.get() {
             Some(until) if self.ended.is_none() => self.waits(cx, until),
             _ => false,
         }
@@ -341,7 +341,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             self.unmuting = None;
         }
         self.unmuting = None;
-        self.conn.muted.set(None);
+        self.conn.throttle.muted.set(None);
         false
     }
 
@@ -507,7 +507,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         if !self.lane.is_empty() || self.next.is_some() || self.ended.is_some() {
             return;
         }
-        if self.conn.muted.get().is_some() {
+        if self.conn.throttle.muted.get().is_some() {
             return;
         }
         let moves = self.conn.identity.borrow().moves;

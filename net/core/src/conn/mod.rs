@@ -45,6 +45,7 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::meter::Counter;
 use engine::rt::{Instant, Stream};
+use engine::waiters::FifoLock;
 
 use self::close::{CloseReason, Severity};
 use self::fetch_watches::{FetchWatches, LastFetch};
@@ -93,17 +94,24 @@ pub struct Conn {
     pub session_holder: Cell<Option<(i32, CoreId)>>,
     /// The share sessions that were opened on this connection, except one that a running request has taken out.
     pub share_sessions: RefCell<Vec<ShareSession>>,
-    /// When the client's throttle ends. No further request is served until then.
-    muted: Cell<Option<Instant>>,
+    throttle: Throttle,
     /// The requests that were read on this core.
     pub requests: Counter,
-    /// For how long the client was throttled on this core.
-    throttled: Cell<Duration>,
+    /// Keeps the order of pipelined offset commits while one waits for the audit log.
+    pub audited_commits: FifoLock,
     pub last_grant: RefCell<LastGrant>,
     /// The quotas that apply to the client.
     pub limits: RefCell<Option<Rc<Limits>>>,
     /// The client id of the latest request. Cached, because it rarely changes on a connection.
     client_id: RefCell<Rc<str>>,
+}
+
+#[derive(Default)]
+struct Throttle {
+    /// When the client's throttle ends. No further request is served until then.
+    muted: Cell<Option<Instant>>,
+    /// For how long the client was throttled on this core.
+    throttled: Cell<Duration>,
 }
 
 impl Conn {
@@ -134,9 +142,9 @@ impl Conn {
             identity: RefCell::new(identity),
             watch: Rc::new(Watch::new()),
             traffic: Traffic::new(core.cores()),
-            muted: Cell::new(None),
+            throttle: Throttle::default(),
             requests: Counter::default(),
-            throttled: Cell::default(),
+            audited_commits: FifoLock::default(),
             last_grant: RefCell::default(),
             limits: RefCell::default(),
             client_id: RefCell::new(client_id),
@@ -153,14 +161,14 @@ impl Conn {
     /// Throttles the client for `time` from now.
     pub fn mute(&self, now: Instant, time: Duration) {
         let until = now + time;
-        let from = self.muted.get().unwrap_or(now).clamp(now, until);
-        self.throttled.set(self.throttled.get() + until.since(from));
+        let from = self.throttle.muted.get().unwrap_or(now).clamp(now, until);
+        self.throttle.throttled.set(self.throttle.throttled.get() + until.since(from));
         self.pause(until);
     }
 
     /// Serves no further request until then.
     pub fn pause(&self, until: Instant) {
-        self.muted.set(self.muted.get().max(Some(until)));
+        self.throttle.muted.set(self.throttle.muted.get().max(Some(until)));
     }
 
     /// What the connection has done, here and on the cores that it has come from.
@@ -170,7 +178,8 @@ impl Conn {
         Usage {
             opened: earlier.map_or(self.made, |it| it.opened),
             requests: self.requests.get() + earlier.map_or(0, |it| it.requests),
-            throttled: self.throttled.get() + earlier.map_or(Duration::ZERO, |it| it.throttled),
+            throttled: self.throttle.throttled.get()
+                + earlier.map_or(Duration::ZERO, |it| it.throttled),
             client_id: self.client_id.borrow().to_string(),
         }
     }

@@ -381,6 +381,30 @@ fn a_change_waits_for_its_line_and_is_not_made_without_it() {
 }
 
 #[test]
+fn a_commit_that_waits_for_its_line_is_not_overtaken() {
+    const OUTSIDE: Fields = VARIANTS[0].1;
+    const LAST: Fields = &[OUTSIDE[0], OUTSIDE[1], ("committed_offset", Number(7))];
+    let it = Audited::start(&[BOTH], &[]);
+    let addr = it.cluster.broker(0);
+    let fetched = it.cluster.run(async move |rt| {
+        let admin = log_in(&rt, addr, "admin").await;
+        let commit = |fields| Request::new(Api::OffsetCommit, 8, fields);
+        for _ in 0..9 {
+            commit(OUTSIDE).send(&admin).await.expect("a response");
+        }
+        // The tenth commit is listed, and the eleventh is only counted.
+        let frames = [OUTSIDE, LAST].map(|fields| commit(fields).bytes());
+        let frames = frames.map(|it| [&(it.len() as i32).to_be_bytes()[..], &it[..]].concat());
+        admin.send(&frames.concat()).await.expect("sent");
+        for _ in 0..2 {
+            admin.recv_frame().await.expect("a response");
+        }
+        Request::new(Api::OffsetFetch, 5, &[]).send(&admin).await.expect("a response").text
+    });
+    assert!(fetched.contains("committed_offset: 7"), "{fetched}");
+}
+
+#[test]
 fn the_abort_of_an_open_transaction_by_a_new_producer_is_a_change() {
     let it = Audited::start(&[BOTH], &[]);
     let addr = it.cluster.broker(0);

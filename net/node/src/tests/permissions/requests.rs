@@ -109,7 +109,7 @@ impl Request {
         Response { errors: errors.collect(), text }
     }
 
-    fn bytes(&self) -> Vec<u8> {
+    pub(super) fn bytes(&self) -> Vec<u8> {
         let (api, api_version) = (self.key, self.version);
         let mut w = Writer::new();
         let header = RequestHeader { api, api_version, correlation_id: 7, client_id: Some("test") };
