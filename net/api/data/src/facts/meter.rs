@@ -44,7 +44,11 @@ pub struct Meter {
 /// A replica's size and counters in one round.
 #[derive(Clone, Copy)]
 struct Seen {
+    /// The index of its log directory.
+    dir: Option<usize>,
     size: i64,
+    /// By how much it has grown on this core.
+    grown: i64,
     bytes_in: i64,
     bytes_out: i64,
 }
@@ -161,6 +165,21 @@ impl Meter {
         }
         grown.push_back((now, by));
     }
+
+    /// Takes back the growth of replicas that are `gone`, which says nothing about the future. How much of it lies in
+    /// the window is not known. So unless it is a small part, the window begins again with the replicas that remain.
+    fn forget_growth(&self, gone: &[i64]) {
+        let mut grown = self.grown.borrow_mut();
+        let Some((_, first)) = grown.front().cloned() else { return };
+        let Some((_, last)) = grown.back_mut() else { return };
+        let matters = |dir: usize| gone[dir] > 0 && gone[dir] > (last[dir] - first[dir]) / 10;
+        if (0..gone.len()).any(matters) {
+            let older = grown.len() - 1;
+            grown.drain(..older);
+        } else {
+            last.iter_mut().zip(gone).for_each(|(last, gone)| *last -= gone);
+        }
+    }
 }
 
 /// Takes the samples, forever.
@@ -186,12 +205,13 @@ async fn sample_replicas(core: &ApiCore, round: Instant) {
             let mut window = meter.window(key, counters(partition));
             window.sample(now, counters(partition), PERIOD);
             let [bytes_in, _, bytes_out] = counters(partition);
-            let seen = Seen { size, bytes_in, bytes_out };
-            let before = meter.replicas.borrow_mut().insert(key, (window, seen));
-            let before = before.map_or(Seen { size, bytes_in: 0, bytes_out: 0 }, |(_, it)| it);
-            if before.size != size
-                && let Some(dir) = dir_index(core, &partition.log_dir())
-            {
+            let dir = dir_index(core, &partition.log_dir());
+            let before = meter.replicas.borrow().get(&key).map(|(_, seen)| *seen);
+            let before = before.unwrap_or(Seen { dir, size, grown: 0, bytes_in: 0, bytes_out: 0 });
+            let seen =
+                Seen { dir, size, grown: before.grown + size - before.size, bytes_in, bytes_out };
+            meter.replicas.borrow_mut().insert(key, (window, seen));
+            if let Some(dir) = dir {
                 grown[dir] += size - before.size;
             }
             // Only a leader counts what it appends, so a follower's growth stands in for that.
@@ -203,9 +223,16 @@ async fn sample_replicas(core: &ApiCore, round: Instant) {
             }
         })
         .await;
-    meter.replicas.borrow_mut().retain(|_, (window, _)| window.seen >= round);
+    let mut gone = vec![0; grown.len()];
+    meter.replicas.borrow_mut().retain(|_, (window, seen)| {
+        if let Some(dir) = seen.dir.filter(|_| window.seen < round) {
+            gone[dir] += seen.grown.max(0);
+        }
+        window.seen >= round
+    });
     meter.followers.borrow_mut().retain(|_, window| window.seen >= round);
     meter.note_growth(round, grown);
+    meter.forget_growth(&gone);
     meter.load.ranking.replace(ranking);
 }
 
@@ -254,6 +281,18 @@ mod tests {
         }
         assert_eq!(window.rates(at(45), [1000]), [0.0]);
         assert_eq!(window.rates(at(50), [1400]), [20.0]);
+    }
+
+    #[test]
+    fn the_growth_of_a_replica_that_is_gone_predicts_nothing() {
+        let meter = Meter::new(at(0));
+        (0..=10).for_each(|round| meter.note_growth(at(100 * round), vec![10_000]));
+        meter.forget_growth(&[5_000]);
+        assert_eq!(meter.growth(0), (95, Duration::from_secs(1000)));
+        meter.forget_growth(&[90_000]);
+        assert_eq!(meter.growth(0).0, 0);
+        meter.note_growth(at(1100), vec![500]);
+        assert_eq!(meter.growth(0), (5, Duration::from_secs(100)));
     }
 
     #[test]
