@@ -11,6 +11,7 @@ use wire::error_code::ErrorCode;
 use wire::header::RequestHeader;
 use wire::msg::Request;
 use wire::msg::init_producer_id::InitProducerIdRequest;
+use wire::msg::manage_tier::{ManageTierRequest, action};
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use wire::primitives::Uuid;
 use wire::writer::EncodedMessage;
@@ -238,7 +239,24 @@ impl Control {
 
     pub(crate) fn delete_topic_named(&mut self, name: &str) -> Result<()> {
         let deleted = self.conn.delete_topic(name, Uuid::ZERO, ADMIN_TIMEOUT_MS);
-        deleted.context("deleting a topic")
+        deleted.context("deleting a topic")?;
+        self.purge(name);
+        Ok(())
+    }
+
+    /// Odradek keeps a deleted topic for a day, and the next run should find the disks as this one did. If the purge
+    /// is rejected, the topic still gives way when they fill up.
+    fn purge(&mut self, name: &str) {
+        let request = ManageTierRequest {
+            job_id: Uuid(security::client::random_bytes()),
+            action: action::PURGE,
+            topic: Some(name.to_owned()),
+            ..ManageTierRequest::default()
+        };
+        if self.conn.version::<ManageTierRequest>().is_ok() {
+            // Each response takes up to a second.
+            while self.call(&request).is_ok_and(|it| !it.is_done) {}
+        }
     }
 
     /// The broker that coordinates a group.

@@ -116,6 +116,10 @@ pub const VALIDATES_SCHEMAS: &str = "odradek.validation";
 /// A name like [`SERVES_ALL_GROUPS`], of the releases that keep mirrored topics read-only. Controllers register it too.
 pub const SERVES_MIRRORS: &str = "odradek.mirror";
 
+/// A name like [`SERVES_ALL_GROUPS`], of the releases that keep deleted topics and enforce their protection. Controllers
+/// register it too.
+pub const KEEPS_DELETED: &str = "odradek.undelete";
+
 /// A name like [`SERVES_ALL_GROUPS`], of a broker whose schema registry is on.
 pub const SERVES_REGISTRY: &str = "odradek.registry";
 

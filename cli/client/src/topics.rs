@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use lean::SortedMap;
+use operations::words;
 use wire::error_code::ErrorCode;
 use wire::msg::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse,
@@ -10,6 +11,7 @@ use wire::msg::create_partitions::{
 use wire::msg::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
+use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
 use wire::primitives::Uuid;
 
 pub use connection::NewTopic;
@@ -25,6 +27,24 @@ pub fn schema_loss(topic: &str) -> Option<&'static str> {
         "_schemas is the schema registry's topic. Without its schemas, records that use them cannot be \
          decoded, and their ids may be given to other schemas.",
     )
+}
+
+/// A sentence that says whether a topic that is deleted now can come back.
+pub fn way_back(cluster: &mut Cluster) -> String {
+    let request =
+        ManageTierRequest { action: action::LIST_DELETED, is_dry_run: true, ..Default::default() };
+    let response: Result<ManageTierResponse> = cluster.any().call(&request);
+    let response = response.unwrap_or_default();
+    match response.counts.iter().find(|it| it.name == "grace_ms").map(|it| it.value) {
+        Some(ms @ 1..) => format!(
+            "For {}, `odradek topic undelete` can bring it back, unless a disk needs the space.",
+            words::span(ms)
+        ),
+        None if response.error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0 => {
+            "Only an administrator may be able to bring it back.".to_owned()
+        }
+        _ => "This cannot be undone.".to_owned(),
+    }
 }
 
 /// Creates a topic.

@@ -60,7 +60,8 @@ keys! {
              segments, drops a local segment only if its store has that one, and discards damaged \
              records only if the store can be read.";
         "odradek.tier.delete.grace.ms" delete_grace_ms: Millis = 86_400_000, min(0), dynamic,
-            "How long the remote segments of a deleted topic stay in the store. A backup that a \
+            "How long a deleted topic, tiered or not, can be undeleted: its replicas stay on the disks, and \
+             its remote segments in the store. With 0 they go at once. A backup that a \
              newer one has replaced stays as long, up to 300 backups. Retention, \
              DeleteRecords and switching tiering off do not wait for it.";
         "odradek.tier.sweep.interval.ms" sweep_interval_ms: Millis = 300_000, min(1), fixed,

@@ -213,6 +213,11 @@ keys! {
             "Redpanda's name for `confluent.value.subject.name.strategy`, which wins if both are set.";
     }
 
+    "Deletion" {
+        "odradek.deletion.protection": Bool = false,
+            "Whether the topic cannot be deleted, not even by a super user, until this key is removed or false.";
+    }
+
     "Internal and former keys" {
         "internal.segment.bytes": IntBytes, min(1),
             "Overrides `segment.bytes`, and may be below 1 MiB. It is meant for tests. A batch \

@@ -93,7 +93,7 @@ pub use epochs::EpochEnd;
 pub(crate) use mirrored::Mirrored;
 pub use mirrored::adopted_mirrored_file;
 pub(crate) use names::FileKind;
-pub(crate) use names::{deleted_dir_name, stray_dir};
+pub(crate) use names::{CATALOG_FILE, deleted_dir_name, stray_dir};
 pub(crate) use open::LogSpec;
 pub(crate) use reader::Bytes;
 #[cfg(test)]

@@ -103,6 +103,16 @@ pub(crate) enum DirKind {
     },
     /// `<topic>-<p>.<uuid>-delete`: waits to be removed.
     Deleted,
+    /// `<topic>-<p>.kept<topic id><time>-delete`: a replica of a deleted topic, during its grace period. Kafka and
+    /// earlier releases remove it like any other deleted directory.
+    Kept {
+        /// The id of the deleted topic.
+        topic_id: Uuid,
+        /// Index within the topic.
+        partition: i32,
+        /// The time of the deletion, in Unix milliseconds.
+        deleted_ms: i64,
+    },
     /// `<topic>-<p>.<uuid>-future`: the copy of a partition that is being moved to this log directory.
     Future {
         /// Topic name.
@@ -117,7 +127,8 @@ pub(crate) enum DirKind {
 /// Classifies a subdirectory by its name. `None` if the name is not recognized.
 pub(crate) fn dir_kind(name: &str) -> Option<DirKind> {
     if let Some(stem) = name.strip_suffix(DELETE_SUFFIX) {
-        return stem.rsplit_once('.').map(|_| DirKind::Deleted);
+        let (name, tag) = stem.rsplit_once('.')?;
+        return Some(parse_kept(name, tag).unwrap_or(DirKind::Deleted));
     }
     if name.ends_with(STRAY_SUFFIX) {
         return name.rsplit_once('.').map(|_| DirKind::Parked);
@@ -128,6 +139,21 @@ pub(crate) fn dir_kind(name: &str) -> Option<DirKind> {
     }
     let (topic, partition) = parse_partition(name)?;
     Some(DirKind::Partition { topic, partition })
+}
+
+fn parse_kept(name: &str, tag: &str) -> Option<DirKind> {
+    let (id, time) = tag.strip_prefix(KEPT_TAG)?.split_at_checked(32)?;
+    Some(DirKind::Kept {
+        topic_id: Uuid(u128::from_str_radix(id, 16).ok()?.to_be_bytes()),
+        partition: parse_partition(name)?.1,
+        deleted_ms: u64::from_str_radix(time, 16).ok()?.cast_signed(),
+    })
+}
+
+/// Name that a partition's directory has during the grace period of its deleted topic.
+pub(crate) fn kept_dir(topic: &str, partition: i32, topic_id: Uuid, deleted_ms: i64) -> String {
+    let id = u128::from_be_bytes(topic_id.0);
+    shortened(topic, &format!("-{partition}.{KEPT_TAG}{id:032x}{deleted_ms:x}{DELETE_SUFFIX}"))
 }
 
 fn parse_partition(name: &str) -> Option<(String, i32)> {
@@ -160,10 +186,14 @@ pub(crate) fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     renamed_dir(topic, partition, unique, STRAY_SUFFIX)
 }
 
-/// A directory name with a suffix. As in Kafka, the topic name is shortened to fit into 255 bytes.
+/// A directory name with a suffix.
 fn renamed_dir(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> String {
     let unique: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    let suffix = format!("-{partition}.{unique}{suffix}");
+    shortened(topic, &format!("-{partition}.{unique}{suffix}"))
+}
+
+/// As in Kafka, the topic name is shortened to fit into 255 bytes.
+fn shortened(topic: &str, suffix: &str) -> String {
     let keep = topic.len().min(255 - suffix.len());
     format!("{}{suffix}", topic.get(..keep).unwrap_or(topic))
 }
@@ -180,11 +210,14 @@ pub(crate) fn aside(name: &str, label: &str) -> String {
     format!("{name}.{label}{ASIDE_SUFFIX}")
 }
 
+/// The saved list of a tiered log's remote segments.
+pub(crate) const CATALOG_FILE: &str = "remote-segments.odradek";
 /// Suffix of a file that was set aside.
 pub(crate) const ASIDE_SUFFIX: &str = ".aside.odradek";
 /// Suffix of a file that waits for removal.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 const DELETE_SUFFIX: &str = "-delete";
+const KEPT_TAG: &str = "kept";
 const FUTURE_SUFFIX: &str = "-future";
 const STRAY_SUFFIX: &str = "-stray";
 
@@ -220,5 +253,9 @@ mod tests {
         let deleted = deleted_dir_name(&long, 7, Uuid([0xab; 16]));
         assert_eq!(deleted.len(), 255);
         assert_eq!(dir_kind(&deleted), Some(DirKind::Deleted));
+        let (topic_id, partition, deleted_ms) = (Uuid([0x0b; 16]), 7, 1_800_000_000_000);
+        let kept = kept_dir(&long, partition, topic_id, deleted_ms);
+        assert_eq!(dir_kind(&kept), Some(DirKind::Kept { topic_id, partition, deleted_ms }));
+        assert!(kept.len() == 255 && kept.ends_with(DELETE_SUFFIX));
     }
 }

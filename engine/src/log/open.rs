@@ -396,7 +396,7 @@ async fn list_files(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> 
 /// None of it is durable before [`LogDir::keep_new`].
 async fn make(cx: &EngineCx, spec: &LogSpec) -> Result<DirFiles, OpenError> {
     let empty = [FileKind::Index, FileKind::Log, FileKind::TimeIndex].map(|kind| kind.name(0));
-    let mut files = vec![(METADATA_FILE.to_owned(), metadata_text(spec))];
+    let mut files = vec![(METADATA_FILE.to_owned(), metadata_text(spec.topic_id))];
     files.extend(empty.iter().map(|name| (name.clone(), Vec::new())));
     if let Err(error) = cx.rt.make_dir_with(&spec.path, files).await {
         // A partly created directory would obstruct the next attempt.
@@ -411,15 +411,15 @@ async fn make(cx: &EngineCx, spec: &LogSpec) -> Result<DirFiles, OpenError> {
 /// Durably writes `partition.metadata` into a directory that lacks a valid one.
 async fn write_metadata(cx: &EngineCx, spec: &LogSpec) -> Result<(), OpenError> {
     let written: io::Result<()> = async {
-        cx.rt.replace_file(&spec.path.join(METADATA_FILE), &metadata_text(spec)).await?;
+        cx.rt.replace_file(&spec.path.join(METADATA_FILE), &metadata_text(spec.topic_id)).await?;
         cx.rt.sync_dir(spec.path.parent().unwrap_or(Path::new("."))).await
     }
     .await;
     written.map_err(|error| LogError::io("create", &spec.path, &error).into())
 }
 
-fn metadata_text(spec: &LogSpec) -> Vec<u8> {
-    format!("version: 0\ntopic_id: {}", spec.topic_id.0).into()
+pub(super) fn metadata_text(topic_id: TopicId) -> Vec<u8> {
+    format!("version: 0\ntopic_id: {}", topic_id.0).into()
 }
 
 /// Fails if a checkpoint lists this log. Such a log has existed, because a log is checkpointed before its

@@ -15,6 +15,7 @@ use std::io;
 use std::path::Path;
 
 use futures_util::future::LocalBoxFuture;
+use wire::primitives::Uuid;
 
 use super::Log;
 use super::site::Site;
@@ -38,8 +39,13 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn among(site: &Site, entries: &[DirEntry]) -> Self {
+        Self::of_log((site.topic_id.0, site.partition), entries)
+    }
+
+    /// The same for the log with this topic id and partition, which need not be open.
+    pub(super) fn of_log(log: (Uuid, i32), entries: &[DirEntry]) -> Self {
         let names = names_in(entries);
-        let checked = |found: &String| offset_in(found).filter(|it| name(site, *it) == *found);
+        let checked = |found: &String| offset_in(found).filter(|it| name_in(log, *it) == *found);
         let offset = names.iter().filter_map(checked).min();
         Self { names, offset }
     }
@@ -72,9 +78,13 @@ fn offset_in(name: &str) -> Option<i64> {
 }
 
 fn name(site: &Site, offset: i64) -> String {
+    name_in((site.topic_id.0, site.partition), offset)
+}
+
+fn name_in((topic_id, partition): (Uuid, i32), offset: i64) -> String {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&site.topic_id.0.0);
-    hasher.update(&site.partition.to_be_bytes());
+    hasher.update(&topic_id.0);
+    hasher.update(&partition.to_be_bytes());
     hasher.update(&offset.to_be_bytes());
     format!("{PREFIX}{offset}-{:08x}{SUFFIX}", hasher.finalize())
 }

@@ -12,6 +12,9 @@ impl Partition {
     /// shorter when it is opened has lost records.
     #[must_use]
     pub fn expected_end(&self) -> Offset {
+        if let Some(end) = self.recovery.end_at_deletion {
+            return Offset(end);
+        }
         let (dir, spec) = (self.log_dir(), &self.spec);
         let (contents, index) = (dir.contents(), spec.partition.0);
         let committed = dir.committed_end(spec.topic_id, spec.partition).map(|end| end.0);

@@ -191,6 +191,26 @@ impl Partition {
         })
     }
 
+    /// Like [`Partition::delete`], but the log stays among the [kept ones](crate::log::dir::KeptLogs), because its
+    /// topic was deleted at `deleted_ms` and may come back.
+    ///
+    /// # Errors
+    /// When the log cannot be made durable or renamed. The caller deletes it then.
+    pub fn keep_deleted(
+        self: &Rc<Self>,
+        deleted_ms: i64,
+    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let copy = self.log.dir_move.cancel();
+            self.end_role();
+            let kept = self.log.keep_deleted(deleted_ms).await;
+            if let Some(to) = copy {
+                dir_move::discard(&to).await;
+            }
+            kept
+        })
+    }
+
     /// Deletes the partition: it stops serving, its directory is renamed so that a restart does not
     /// find it, and the log directory removes it after `file.delete.delay.ms`.
     ///

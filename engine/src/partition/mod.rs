@@ -209,15 +209,16 @@ impl Partition {
         }
         let key = (spec.topic.clone(), spec.partition.0);
         let path = dir.partition_path(&spec.topic, spec.partition.0);
-        let note = match dir.contents().holds(&spec.topic, spec.partition.0) {
+        let is_heir = dir.contents().kept.is_heir(spec.topic_id);
+        let note = match is_heir || dir.contents().holds(&spec.topic, spec.partition.0) {
             true => Note::read(&cx.rt, &path).await?,
             // A `moved.odradek` file can exist only in a partition directory that was already there at
-            // startup.
+            // startup, or that comes from a deleted topic.
             false => None,
         };
         let entries = entries_of(&spec, note.as_ref());
         // Trust Kafka's offset files only if another program used the directory last.
-        let ours = dir.is_ours() && !entries.is_empty();
+        let ours = (dir.is_ours() || is_heir) && !entries.is_empty();
         let counts = !ours && !dir.contents().has_forgotten(spec.topic_id, spec.partition.0);
         let noted = |offsets: &SortedMap<TopicPartition, i64>| {
             counts.then(|| offsets.get(&key).copied()).flatten()
@@ -240,7 +241,17 @@ impl Partition {
             settled: dir.contents().settled,
             had_clean_shutdown: dir.contents().clean.is_some(),
         };
-        let (log, recovery) = Log::open(cx, &log_spec).await?;
+        let kept = note.as_ref().filter(|it| it.is_of_deletion()).map(|it| &it.entry);
+        let log_spec = if kept.is_some() { log_spec.after_undelete() } else { log_spec };
+        let (log, mut recovery) = Log::open(cx, &log_spec).await?;
+        recovery.end_at_deletion = kept.map(|it| it.offset.min(it.high_watermark));
+        if let Some(end) = recovery.end_at_deletion.filter(|end| log.log_end() < *end) {
+            tracing::error!(
+                log = &*log.site.name,
+                "records are lost: the log ends at offset {}, and had reached {end} when its topic was deleted",
+                log.log_end()
+            );
+        }
         let is_new = log_spec.entries.is_empty() && note_first(&log);
         let known = noted_high_watermark.max(log.high_watermark.get());
         let high_watermark = known.clamp(log.local_start(), log.log_end());
@@ -424,7 +435,7 @@ impl Partition {
 fn entries_of(spec: &PartitionSpec, note: Option<&Note>) -> Vec<Entry> {
     let dir = &spec.log_dir;
     let mut entries = dir.entries(spec.topic_id, spec.partition.0);
-    if let Some(note) = note.filter(|_| dir.is_ours()) {
+    if let Some(note) = note.filter(|it| dir.is_ours() || it.is_of_deletion()) {
         entries.push(note.entry.clone());
         entries.cold_sort_by_key(|entry| std::cmp::Reverse(entry.offset));
     }

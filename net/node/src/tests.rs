@@ -65,6 +65,7 @@ mod telemetry;
 mod tier;
 mod timestamps;
 mod transactions;
+mod undelete;
 mod walks;
 
 use std::net::SocketAddr;

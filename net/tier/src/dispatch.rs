@@ -1,4 +1,4 @@
-//! Runs the jobs of `odradek tier` on core 0, one at a time. A job outlives the request that began it.
+//! Runs the jobs of `odradek tier`, and the undeletes and purges of topics, on core 0, one at a time. A job outlives the request that began it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::manage_tier::{ManageTierRequest, action};
 
-use super::manage::{Job, Running, describe};
+use super::manage::{Job, Running, Task, describe};
 use super::report::Report;
-use super::{TierCore, backup, check, purge, restore};
+use super::{TierCore, backup, check, deleted, purge, restore};
 
 impl Serve<TierCore> for ManageTier {
     fn serve(
@@ -35,11 +35,23 @@ impl Serve<TierCore> for ManageTier {
                 line.into_iter().for_each(|it| log.write(&Line { outcome, ..it }));
                 failed(reason)
             };
-            let tier = core.tier().map_err(|error| not_started(error.into()))?;
-            if request.action == action::DESCRIBE {
-                let report = &Report::default();
-                describe(Job { core: &core, tier: &tier, request: &request, report }).await;
-                return Ok(Box::new(report.response()));
+            let (tier, report) = (core.tier().ok(), &Report::default());
+            let task = Task { core: &core, tier: tier.as_deref(), request: &request, report };
+            match request.action {
+                action::LIST_KEPT | action::SETTLE_UNDELETED => {
+                    return deleted::serve_part(&core, &request).await.map(Box::new);
+                }
+                action::LIST_DELETED => {
+                    return deleted::list(task).await.map(Box::new).map_err(failed);
+                }
+                action::UNDELETE | action::PURGE => {}
+                other => {
+                    let job = task.with_store().map_err(not_started)?;
+                    if other == action::DESCRIBE {
+                        describe(job).await;
+                        return Ok(Box::new(report.response()));
+                    }
+                }
             }
             let latest = core.managed.0.borrow().clone();
             let running = match latest {
@@ -98,7 +110,7 @@ fn audit_line(request: &ManageTierRequest, by: Option<Actor>) -> Option<Line> {
 
 fn start(
     core: &Rc<TierCore>,
-    tier: Rc<Tier>,
+    tier: Option<Rc<Tier>>,
     request: Box<ManageTierRequest>,
     mut audited: Option<PendingLine>,
 ) -> Running {
@@ -117,22 +129,11 @@ fn start(
         {
             return drop(end.send(Err(full.to_string())));
         }
-        let job = Job { core: &own, tier: &tier, request: &request, report: &report };
-        let summary = match request.action {
-            action::CHECK => check::run(job).await,
-            action::BACKUP => backup::on_request(job).await,
-            action::RESTORE => restore::run(job).await,
-            action::CONFIRM => restore::confirm(job).await,
-            action::RESUME => restore::resume(job).await,
-            action::PURGE => purge::run(job).await,
-            action::REBUILD => rebuild(job).await,
-            action::UNDELETE => restore::undelete(job).await,
-            // The commands of later releases recognize this message.
-            other => Err(format!("action {other} is unknown")),
-        };
+        let task = Task { core: &own, tier: tier.as_deref(), request: &request, report: &report };
+        let summary = carry_out(task).await;
         // The command may have ended, and would then never show this.
         if let Err(reason) = &summary {
-            logging::warn!("a job of `odradek tier` has failed: {reason}");
+            logging::warn!("a job of `odradek tier` or `odradek topic` has failed: {reason}");
         }
         if let Some(line) = audited {
             // A job that fails may have done a part of its work.
@@ -143,6 +144,22 @@ fn start(
     core.rt.spawn("job of tiered storage", working).detach();
     core.managed.0.replace(Some(running.clone()));
     running
+}
+
+async fn carry_out(task: Task<'_>) -> Result<String, String> {
+    let job = task.with_store();
+    match task.request.action {
+        action::CHECK => check::run(job?).await,
+        action::BACKUP => backup::on_request(job?).await,
+        action::RESTORE => restore::run(job?).await,
+        action::CONFIRM => restore::confirm(job?).await,
+        action::RESUME => restore::resume(job?).await,
+        action::PURGE => purge::run(task).await,
+        action::REBUILD => rebuild(job?).await,
+        action::UNDELETE => restore::undelete(task).await,
+        // The commands of later releases recognize this message.
+        other => Err(format!("action {other} is unknown")),
+    }
 }
 
 /// First starts the partitions of the metadata topic again whose only replica this broker has lost. No election

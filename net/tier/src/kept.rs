@@ -7,6 +7,7 @@ use config::Config;
 use engine::ids::TopicId;
 use engine::tier::record::SegmentState;
 use lean::SortedMap;
+use replication::controller::kept::grace_end;
 use replication::controller::restore::Undelete;
 use replication::controller::tier::deleted_at;
 use replication::image::Image;
@@ -45,13 +46,7 @@ impl Fate {
         let Some(deleted_ms) = deleted_at(image, topic) else {
             return Self::Undecided(kept::MISSING);
         };
-        let grace_ms = config.tier_settings().delete_grace_ms;
-        // Metadata that a recovery has lost may have raised the grace period, or undeleted the topic.
-        let held_ms = config.odradek_retention_hold_until_ms;
-        let due_ms = deleted_ms.saturating_add(grace_ms).max(held_ms);
-        // The controller's clock may be ahead of this broker's.
-        let is_due = now_ms >= if grace_ms == 0 { held_ms } else { due_ms };
-        if is_due { Self::Released } else { Self::Grace(due_ms) }
+        grace_end(config, deleted_ms, now_ms).map_or(Self::Released, Self::Grace)
     }
 }
 

@@ -16,6 +16,7 @@
 mod backup;
 mod check;
 mod delete;
+mod deleted;
 mod dispatch;
 mod diverged;
 mod feed;

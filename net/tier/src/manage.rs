@@ -53,6 +53,29 @@ pub(super) struct Job<'a> {
     pub(super) report: &'a Report,
 }
 
+/// What a job works with that may have no store.
+#[derive(Clone, Copy)]
+pub(super) struct Task<'a> {
+    pub(super) core: &'a Rc<TierCore>,
+    pub(super) tier: Option<&'a Tier>,
+    pub(super) request: &'a ManageTierRequest,
+    pub(super) report: &'a Report,
+}
+
+impl<'a> Task<'a> {
+    pub(super) fn with_store(self) -> Result<Job<'a>, String> {
+        let Self { core, tier, request, report } = self;
+        let tier = tier.ok_or("this node has no store; set odradek.tier.url")?;
+        Ok(Job { core, tier, request, report })
+    }
+}
+
+impl<'a> From<Job<'a>> for Task<'a> {
+    fn from(Job { core, tier, request, report }: Job<'a>) -> Self {
+        Self { core, tier: Some(tier), request, report }
+    }
+}
+
 /// Reports what keeps the cluster from changing the store, its newest backup, and other clusters there.
 pub(super) async fn describe(job: Job<'_>) {
     let Job { core, tier, report, .. } = job;

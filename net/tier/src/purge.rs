@@ -1,4 +1,5 @@
-//! `odradek tier purge`: deletes the remote segments of a topic that no longer exists, without a grace period.
+//! `odradek topic purge`: deletes the replicas and the remote segments of a topic that no longer exists, without a grace
+//! period.
 
 use engine::ids::TopicId;
 use engine::tier::record::{RemoteSegment, SegmentId};
@@ -9,11 +10,45 @@ use replication::image::Image;
 
 use super::check::Ledgers;
 use super::delete::delete_all;
-use super::manage::Job;
+use super::deleted;
+use super::manage::{Job, Task};
+use super::restore::{abandon_undelete, purge_replicas};
 
-pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
+pub(super) async fn run(task: Task<'_>) -> Result<String, String> {
+    let wanted = task.request.topic.as_deref().ok_or("the request names no topic")?;
+    let image = deleted::current_image(task).await?;
+    let mut named = deleted::kept(task, &image);
+    named.retain(|it| it.name == wanted || it.id.to_string() == wanted);
+    let Some(kept) = deleted::only_one(named, "give one id")? else {
+        return purge_segments(task.with_store().map_err(|_| deleted::not_kept(wanted))?, wanted)
+            .await;
+    };
+    let what = format!("the replicas of topic {} with id {}", kept.name, kept.id);
+    let tiered = deleted_at(&image, kept.id).map(|_| task.with_store()).transpose()?;
+    if tiered.is_some() {
+        task.core.check_fence().await?;
+    }
+    abandon_undelete(task, &image, kept.id).await?;
+    let mut summary = format!("Would delete {what}.");
+    if !task.request.is_dry_run {
+        // This goes first, so that no undelete takes the rest of the segments for all of them.
+        purge_replicas(task, kept.id).await?;
+        logging::info!("purged {what}");
+        summary = format!("Purged {what}. A broker that is down deletes its own when it starts.");
+    }
+    let mut ledgers = Ledgers::default();
+    if let Some(job) = tiered {
+        ledgers.read(job).await?;
+    }
+    match tiered.filter(|_| ledgers.partitions().any(|(key, _)| key.topic == kept.id)) {
+        Some(job) => Ok(format!("{summary} {}", purge_segments(job, &kept.id.to_string()).await?)),
+        None if task.request.is_dry_run => Ok(format!("{summary} Nothing was changed.")),
+        None => Ok(summary),
+    }
+}
+
+async fn purge_segments(job: Job<'_>, wanted: &str) -> Result<String, String> {
     let Job { core, request, report, .. } = job;
-    let wanted = request.topic.as_deref().ok_or("the request names no topic")?;
     core.check_fence().await?;
     let mut ledgers = Ledgers::default();
     ledgers.read(job).await?;
@@ -27,7 +62,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
              set it to true to delete the topic's remote segments"
         ));
     }
-    super::restore::abandon_undelete(job, &image, topic_id).await?;
+    abandon_undelete(job.into(), &image, topic_id).await?;
     for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == topic_id) {
         let partition = key.partition.0;
         report.count("segments", catalog.len());
@@ -64,9 +99,7 @@ fn choose<'a>(
         named.map(|(id, name)| (*id, *name)).partition(|(id, _)| image.topics().get(*id).is_none());
     match (&gone[..], existing.is_empty()) {
         ([only], _) => Ok(*only),
-        ([], true) => Err(format!(
-            "no deleted topic {wanted} has remote segments; `odradek tier status` lists those that have"
-        )),
+        ([], true) => Err(deleted::not_kept(wanted)),
         ([], false) => Err(format!(
             "topic {wanted} exists; delete it first, or set remote.storage.enable=false and \
              remote.log.delete.on.disable=true"

@@ -111,6 +111,7 @@ impl Controller {
         }
         self.allow_tiering(&resource.name, &before, &after)?;
         self.allow_schema_validation(&resource.name, &before, &after)?;
+        self.allow_protection(&before, &after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
         self.keep_remote_metadata_records(&resource.name, &before, &after)?;
         self.keep_schema_records(&resource.name, &before, &after)?;

@@ -50,7 +50,7 @@ impl Controller {
             let result = match counts.insert(topic, 0) {
                 Some(1) => self.resolve(topic).and_then(|id| {
                     self.keep_mirrored(id, "be deleted")?;
-                    self.keep_remote_metadata(&self.topic(id).name, "be deleted").map(|()| id)
+                    self.check_deletable(self.topic(id)).map(|()| id)
                 }),
                 Some(0) | None => continue,
                 Some(_) => Err(duplicate(topic)),
@@ -77,14 +77,20 @@ impl Controller {
                 }),
             }
         }
+        let notes = self.note_kept(&gone, now_ms);
+        self.remove_topics(&gone, now_ms).map(|()| outcomes).then(self.decide(notes, ()))
+    }
+
+    /// Deletes topics whether or not they are protected, and keeps only their remote segments.
+    pub fn remove_topics(&mut self, gone: &SortedSet<TopicId>, now_ms: i64) -> Decision<()> {
         let remove = |id: TopicId| RemoveTopicRecord { topic_id: id.0 };
         let starts = gone.iter().flat_map(|id| super::restore::removal_of_starts(&self.image, *id));
         let removals = gone.iter().copied().map(remove).map(MetadataRecord::from);
-        let records = removals.chain(starts).chain(self.record_deletions(&gone, now_ms));
+        let records = removals.chain(starts).chain(self.record_deletions(gone, now_ms));
         let records =
             records.chain(gone.iter().filter_map(|id| Shortfall::record(&self.image, *id, None)));
-        let records = records.chain(self.removal_of_mirrored(&gone)).collect();
-        self.decide(records, outcomes)
+        let records = records.chain(self.removal_of_mirrored(gone)).collect();
+        self.decide(records, ())
     }
 
     fn resolve(&self, topic: &TopicRef) -> Result<TopicId, Rejection> {

@@ -17,9 +17,11 @@ use super::{
 };
 use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
 
+mod inherit;
 mod settings;
 mod undelete;
 
+pub use self::inherit::origin_of;
 pub use self::undelete::Undelete;
 
 /// The rejection of a step, also by a release that does not know its phase. Later releases recognize it.
@@ -121,7 +123,7 @@ impl Controller {
         turn: &mut OperationContext<'_>,
         request: &RestoreStep,
     ) -> Result<Decision<Vec<String>>, Rejection> {
-        if (phase::UNDELETE_BEGUN..=phase::UNDELETE_ENDED).contains(&request.phase) {
+        if (phase::UNDELETE_BEGUN..=phase::PURGED).contains(&request.phase) {
             return self.undelete_step(turn, request);
         }
         let mut records = Vec::from_iter(self.enter_phase(request)?);
@@ -208,19 +210,10 @@ impl Controller {
         rejections: &mut Vec<String>,
     ) -> Result<Vec<MetadataRecord>, Rejection> {
         let (id, name) = (TopicId(topic.topic_id), &topic.name);
-        match self.image.topics().get(id) {
-            Some(known) if *known.name == **name => {
-                return self.check_repeated(topic).map(|()| Vec::new());
-            }
-            None if !id.0.is_zero() && id.0 != wire::primitives::Uuid::ONE => {}
-            _ => return Err(Rejection::new(ErrorKind::InvalidRequest, "its id is taken")),
+        if self.image.topics().get(id).is_some_and(|known| *known.name == **name) {
+            return self.check_repeated(topic).map(|()| Vec::new());
         }
-        if self.image.topics().named(name).is_some() {
-            let text =
-                "this cluster has another topic of that name; stop its clients and delete it";
-            return Err(Rejection::new(ErrorKind::TopicAlreadyExists, text));
-        }
-        self.check_name(name)?;
+        self.check_free(id, name)?;
         let configs = self.restored_configs(topic, rejections)?;
         let new = NewTopic {
             partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
@@ -247,6 +240,20 @@ impl Controller {
             }
         }
         Ok(records)
+    }
+
+    /// Checks the id and the name of a new topic.
+    fn check_free(&self, id: TopicId, name: &str) -> Result<(), Rejection> {
+        let is_reserved = id.0.is_zero() || id.0 == wire::primitives::Uuid::ONE;
+        if is_reserved || self.image.topics().get(id).is_some() {
+            return Err(Rejection::new(ErrorKind::InvalidRequest, "its id is taken"));
+        }
+        if self.image.topics().named(name).is_some() {
+            let text =
+                "this cluster has another topic of that name; stop its clients and delete it";
+            return Err(Rejection::new(ErrorKind::TopicAlreadyExists, text));
+        }
+        self.check_name(name)
     }
 
     /// A topic keeps what an earlier attempt gave it. So a repeated restore must not promise more.

@@ -52,14 +52,14 @@ impl Shortfall {
         (Self::of(image, topic) != to).then(|| record.into())
     }
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Replicas => "replicas",
             Self::Minimum => "minimum",
         }
     }
 
-    fn parse(value: &str) -> Option<Self> {
+    pub(super) fn parse(value: &str) -> Option<Self> {
         [Self::Replicas, Self::Minimum].into_iter().find(|it| it.name() == value)
     }
 }

@@ -2,6 +2,7 @@ mod agreement;
 mod balancing;
 mod dead_letters;
 mod joining;
+mod kept;
 mod leave;
 mod mirror;
 mod own_topics;

@@ -180,7 +180,11 @@ fn record(name: String, value: Option<String>) -> MetadataRecord {
     config_record(&resource(), name, value)
 }
 
-fn config_record(of: &ConfigResource, name: String, value: Option<String>) -> MetadataRecord {
+pub(super) fn config_record(
+    of: &ConfigResource,
+    name: String,
+    value: Option<String>,
+) -> MetadataRecord {
     let ConfigResource { kind, name: resource } = of;
     ConfigRecord { resource_type: kind.code(), resource_name: resource.to_string(), name, value }
         .into()

@@ -87,6 +87,12 @@ impl ConfigResource {
         Self::new(ResourceKind::Broker, MIRRORS)
     }
 
+    /// Whether the resource's configs are the controller's notes about deleted topics, which configure nothing.
+    #[must_use]
+    pub fn is_of_deletions(&self) -> bool {
+        self.kind == ResourceKind::Broker && matches!(&*self.name, "-3" | "-5")
+    }
+
     /// Whether this is [`Self::mirrors`].
     #[must_use]
     pub fn is_of_mirrors(&self) -> bool {

@@ -58,7 +58,7 @@ pub fn danger(difference: &Difference, subject: Subject) -> Option<String> {
             format!("Any {remote} will be deleted for good, because the topic is not tiered.")
         }
         "odradek.tier.delete.grace.ms" if is_lower => {
-            format!("Deleted topics beyond the lower {name} will lose their remote records.")
+            format!("Deleted topics beyond the lower {name} can no longer come back.")
         }
         "odradek.tier.store.check" if is_switched_off => {
             "Local segments will be deleted even if the object store lacks them.".to_owned()

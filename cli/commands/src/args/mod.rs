@@ -52,7 +52,7 @@ pub use self::scrub::ScrubArgs;
 pub(crate) use self::security::AclAction;
 pub use self::security::{AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub use self::status::{Nodes, ReportArgs, StatusArgs, TopArgs};
-pub use self::tier::{RestoreArgs, TierCommand, TierJob, UndeleteArgs};
+pub use self::tier::{PurgeArgs, RestoreArgs, TierCommand, TierJob, UndeleteArgs};
 pub use self::txn::TxnCommand;
 
 // The commands that `run` runs. A doc comment here would become the help of `odradek`.
@@ -196,6 +196,9 @@ pub enum TopicCommand {
         /// Leave out topics whose names begin with `__`.
         #[arg(long)]
         exclude_internal: bool,
+        /// List the deleted topics that can still come back, instead of the existing ones.
+        #[arg(long, conflicts_with = "exclude_internal")]
+        deleted: bool,
         /// Print one line of JSON.
         #[arg(long)]
         json: bool,
@@ -240,7 +243,7 @@ pub enum TopicCommand {
     /// Make the preferred replicas the leaders. With --unclean, elect a replica that is not in sync
     /// for partitions that have no leader.
     Elect(ElectArgs),
-    /// Delete topics and all their records.
+    /// Delete topics and all their records. `odradek topic undelete` brings them back for a day.
     Delete {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -250,11 +253,15 @@ pub enum TopicCommand {
         /// Succeed if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
-        /// Do not ask before one of the brokers' own topics, such as _schemas, is deleted. The command
-        /// asks only on a terminal.
+        /// Do not ask before records are deleted. The command asks only on a terminal.
         #[arg(long, short)]
         yes: bool,
     },
+    /// Bring a deleted topic back, with its records, its configs and the offsets of its groups.
+    #[command(after_help = tier::AFTER_UNDELETE)]
+    Undelete(UndeleteArgs),
+    /// Delete the records of a deleted topic for good now, instead of after the grace period.
+    Purge(PurgeArgs),
 }
 
 /// `odradek topic alter`.

@@ -42,23 +42,11 @@ Repeat the command to finish a restore that was interrupted."
     Confirm(TierJob),
     /// Let the original cluster upload and delete again, after a restore that was not confirmed.
     Resume(TierJob),
-    /// Bring a deleted tiered topic back from the object store, during its grace period.
-    #[command(
-        after_help = "The command exits with 1 if it failed, or if it reports a problem such as a gap.
-Repeat the command if it was interrupted."
-    )]
+    /// The same as `odradek topic undelete --keep-everything`.
+    #[command(after_help = AFTER_UNDELETE)]
     Undelete(UndeleteArgs),
-    /// Delete the remote segments of a deleted topic now, instead of after the grace period.
-    Purge {
-        /// The topic's name, or its id as `odradek tier status` shows it.
-        #[arg(allow_hyphen_values = true)]
-        topic: String,
-        #[command(flatten)]
-        job: TierJob,
-        /// Report what would be deleted, and change nothing.
-        #[arg(long)]
-        dry_run: bool,
-    },
+    /// The same as `odradek topic purge`.
+    Purge(PurgeArgs),
     /// Write the lost records of __remote_log_metadata again, from the objects in the store.
     Rebuild {
         #[command(flatten)]
@@ -79,14 +67,34 @@ pub struct TierJob {
     pub json: bool,
 }
 
-/// `odradek tier undelete`.
+pub(super) const AFTER_UNDELETE: &str =
+    "The command exits with 1 if it failed, or if it reports a problem such as a gap.
+Repeat the command if it was interrupted.";
+
+/// `odradek topic purge`.
+#[derive(Debug, Args)]
+pub struct PurgeArgs {
+    /// The topic's name, or its id as `odradek topic list --deleted` shows it.
+    #[arg(allow_hyphen_values = true)]
+    pub topic: String,
+    #[command(flatten)]
+    pub(crate) job: TierJob,
+    /// Report what would be deleted, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask. The command asks only on a terminal.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+/// `odradek topic undelete`.
 #[derive(Debug, Args)]
 pub struct UndeleteArgs {
     /// The name that the topic had.
     pub topic: String,
     #[command(flatten)]
     pub(crate) job: TierJob,
-    /// Its id as `odradek tier status` shows it, if several deleted topics had that name.
+    /// Its id as `odradek topic list --deleted` shows it, if several deleted topics had that name.
     #[arg(long, allow_hyphen_values = true)]
     pub id: Option<String>,
     /// The name of the new topic, which must be free [default: the old name].
@@ -95,10 +103,17 @@ pub struct UndeleteArgs {
     /// Report what would come back, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// If a segment is missing, bring back the older ones too. Consumers stop at the gap.
+    /// Give the topic unlimited retention, so that old records do not expire at once.
+    #[arg(long)]
+    pub(crate) keep_everything: bool,
+    /// For a tiered topic whose replicas are lost: bring back only the uploaded records, with unlimited
+    /// retention and without the groups' offsets.
+    #[arg(long)]
+    pub(crate) from_store: bool,
+    /// If a remote segment is missing, bring back the older ones too. Consumers stop at the gap.
     #[arg(long)]
     pub(crate) keep_gaps: bool,
-    /// Give the topic this number of replicas [default: the one that it had].
+    /// Give a tiered topic this number of replicas, which implies --from-store [default: the one that it had].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: Option<i16>,
 }

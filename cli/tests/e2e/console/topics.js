@@ -70,7 +70,7 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await until(async () => (await get("")).retained_offsets === 0);
 
   await follow("Delete");
-  await shows("This cannot be undone");
+  await shows("can bring it back");
   await shot("topic-delete");
   await press("Delete the topic");
   await shows(`Deleted topic ${topic}.`);

@@ -196,7 +196,7 @@ fn a_broker_without_a_registry_leads_to_one_with_it() {
 }
 
 #[test]
-fn deleting_the_schemas_needs_a_confirmation_and_status_reports_their_loss() {
+fn a_terminal_is_asked_before_records_are_deleted_and_the_schemas_stay() {
     let (node, _) = start();
     output(&node, "schema register a-value -", ORDER);
     output(&node, "topic create a", "");
@@ -209,11 +209,18 @@ fn deleting_the_schemas_needs_a_confirmation_and_status_reports_their_loss() {
     assert!(declined.contains("cannot be decoded") && !declined.contains("Deleted"), "{declined}");
     assert!(typed("topic describe a", "").expect_success().contains("START  END  SIZE"));
     typed("topic delete a __share_group_state --if-exists", "").expect_success();
-    assert!(typed("topic delete _schemas", "y\n").expect_success().contains("Deleted topic"));
-    eventually("the loss is reported", LIMIT, || {
-        let status = run(&node, "status --timeout 10s", "").out;
-        status.starts_with("failing: the schema registry has lost 1 schema,").then_some(())
-    });
-    output(&node, "schema register b-value -", ORDER);
-    assert!(!typed("topic delete _schemas --yes", "").expect_success().contains("[y/N]"));
+    let rejected = typed("topic delete _schemas --yes", "").expect_failure();
+    assert!(rejected.contains("cannot be deleted") && !rejected.contains("[y/N]"), "{rejected}");
+    output(&node, "topic create b", "");
+    output(&node, "produce b", "one\n");
+    let deleted = typed("topic delete b", "y\n").expect_success();
+    assert!(
+        deleted.contains("up to 1 record") && deleted.contains("can bring it back"),
+        "{deleted}"
+    );
+    assert!(typed("topic purge b", "no\n").expect_failure().contains("nothing was changed"));
+    assert!(output(&node, "topic list --deleted --json", "").contains(r#""name":"b""#));
+    output(&node, "topic undelete b", "");
+    assert_eq!(output(&node, "consume b --from-beginning --exit-at-end", ""), "one\n");
+    assert!(typed("topic purge a", "y\n").expect_success().contains("Purged"));
 }

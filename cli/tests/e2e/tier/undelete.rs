@@ -49,7 +49,7 @@ fn one_of_two_namesakes_comes_back_with_its_configs_and_for_no_new_reader() {
     assert!(broker.log().contains(&format!("`odradek tier undelete history --id {id}`")));
     deleted(&broker, "history", 150);
     create_topic(address, "history", 1, &[]);
-    let line = &format!("undelete history --id {id}");
+    let line = &format!("undelete history --from-store --id {id}");
     let rejected = |more: &str, why| assert_rejected(address, &format!("tier {line}{more}"), why);
     assert_rejected(address, "tier undelete history", "choose with --id");
     assert_rejected(address, &format!("tier undelete other --id {id}"), "no deleted topic other");
@@ -113,7 +113,8 @@ fn an_interrupted_undelete_outlasts_the_grace_period_and_is_finished_by_a_repeti
     odradek(address, "topic delete back").expect_success();
     let (is_ok, report) = tier(address, "undelete history --as back");
     assert!(is_ok && report["counts"]["copied_segments"] == 0, "{report}");
-    assert_records(address, "back", 0..end);
+    assert!(end < 250, "the last records were not uploaded");
+    assert_records(address, "back", 0..250);
     odradek(address, "tier undelete history --as late").expect_failure();
 }
 
@@ -129,7 +130,7 @@ fn a_topic_comes_back_under_its_name_although_a_broker_has_missed_its_deletion()
     tier(address, "backup");
     cluster.brokers[2].kill();
     odradek(address, "topic delete transfers").expect_success();
-    let (is_ok, report) = tier(address, "undelete transfers");
+    let (is_ok, report) = tier(address, "undelete transfers --from-store");
     assert!(is_ok && kinds(&report).contains(&"aborted_transaction"), "{report}");
     assert_eq!(report["topics"][0]["replication_factor"], 3);
     cluster.brokers[2].restart();

@@ -26,6 +26,7 @@ mod describe;
 mod error;
 mod expire;
 mod invariants;
+mod kept;
 mod kind;
 mod load;
 mod migration;
@@ -63,6 +64,7 @@ pub use self::describe::{
     MemberDescription,
 };
 pub use self::error::{GroupError, ShareStateFailure};
+pub use self::kept::TopicFate;
 pub use self::migration::MigrationPolicy;
 pub use self::offsets::CommittedOffset;
 pub use self::out::{HostRequest, ResolvePatterns, Response};

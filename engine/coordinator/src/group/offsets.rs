@@ -158,8 +158,13 @@ impl Offsets {
         self.topics.get(topic)?.get(&partition)?.committed.as_ref()
     }
 
-    /// All committed offsets.
+    /// All committed offsets, except the [hidden](super::kept) ones of deleted topics.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Rc<str>, i32, &CommittedOffset)> {
+        self.with_hidden().filter(|(topic, ..)| !super::kept::is_hidden(topic))
+    }
+
+    /// All committed offsets.
+    pub(super) fn with_hidden(&self) -> impl Iterator<Item = (&Rc<str>, i32, &CommittedOffset)> {
         self.topics.iter().flat_map(|(topic, partitions)| {
             let committed = partitions.iter();
             committed.filter_map(move |(id, slot)| Some((topic, *id, slot.committed.as_ref()?)))

@@ -14,6 +14,8 @@
 
 use std::rc::Rc;
 
+use wire::primitives::Uuid;
+
 use super::super::Log;
 use super::super::site::Site;
 use super::super::truncate::remove_if_there;
@@ -177,11 +179,29 @@ fn parse(name: &str) -> Option<Progress> {
     Some(Progress { bounds, clean_below })
 }
 
-fn name(site: &Site, Progress { bounds, clean_below }: Progress) -> String {
+impl Progress {
+    /// The name that the file `found` of the log `from` has in the log `to`, if it is this module's file.
+    pub(in crate::log) fn renamed(
+        found: &str,
+        from: (Uuid, i32),
+        to: (Uuid, i32),
+    ) -> Option<String> {
+        parse(found).filter(|it| name_in(from, *it) == found).map(|it| name_in(to, it))
+    }
+}
+
+fn name(site: &Site, progress: Progress) -> String {
+    name_in((site.topic_id.0, site.partition), progress)
+}
+
+fn name_in(
+    (topic_id, partition): (Uuid, i32),
+    Progress { bounds, clean_below }: Progress,
+) -> String {
     let (compacted, removed) = (bounds.compacted_below.0, bounds.removed_below.0);
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&site.topic_id.0.0);
-    hasher.update(&site.partition.to_be_bytes());
+    hasher.update(&topic_id.0);
+    hasher.update(&partition.to_be_bytes());
     for offset in [compacted, removed, clean_below] {
         hasher.update(&offset.to_be_bytes());
     }

@@ -240,7 +240,7 @@ pub(super) async fn rename_or_remove(rt: &Rt, from: &Path, to: &Path) -> io::Res
     rt.remove_dir_all(from).await
 }
 
-async fn remove(rt: &Rt, path: &Path) -> io::Result<()> {
+pub(super) async fn remove(rt: &Rt, path: &Path) -> io::Result<()> {
     let result = match rt.list_dir(path).await {
         Ok(_) => rt.remove_dir_all(path).await,
         Err(_) => rt.remove_file(path).await,

@@ -12,6 +12,7 @@ mod closed;
 mod deleted;
 mod fresh;
 mod kafka;
+mod kept;
 mod ledger;
 mod ledger_file;
 mod meta;
@@ -33,6 +34,7 @@ use lean::{SortedMap, SortedSet};
 pub(crate) use closed::Leaving;
 use futures_util::future::LocalBoxFuture;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};
+pub use kept::{KeptLog, KeptLogs, KeptOffsets};
 use lean::Sort;
 pub use meta::MetaProperties;
 pub use offset_texts::OffsetTexts;
@@ -80,6 +82,8 @@ pub struct DirContents {
     pub partitions: Vec<TopicPartition>,
     /// Directories that wait for removal.
     pub deleted: Vec<PathBuf>,
+    /// The replicas of deleted topics that can still come back. Unlike the other lists, it stays up to date.
+    pub kept: KeptLogs,
     /// Incomplete copies of partitions that were being moved to this directory.
     pub futures: Vec<(TopicPartition, PathBuf)>,
     /// The clean shutdown marker of the last process, or `None` after a crash.
@@ -295,6 +299,7 @@ impl DirContents {
             for entry in entries.iter().filter(|entry| entry.is_dir) {
                 let name = entry.name.to_string_lossy();
                 match dir_kind(&name) {
+                    Some(DirKind::Kept { .. }) => {}
                     Some(DirKind::Partition { topic, partition: n }) => partitions.push((topic, n)),
                     Some(DirKind::Deleted) => deleted.push(path.join(&entry.name)),
                     Some(DirKind::Future { topic, partition }) => {
@@ -329,6 +334,7 @@ impl DirContents {
                 meta,
                 partitions,
                 deleted,
+                kept: KeptLogs::among(&entries),
                 futures,
                 clean,
                 own,
@@ -518,7 +524,8 @@ impl DirContents {
     }
 
     /// Whether this log was here but has since moved to another broker.
-    pub(crate) fn has_forgotten(&self, topic_id: TopicId, partition: i32) -> bool {
+    #[must_use]
+    pub fn has_forgotten(&self, topic_id: TopicId, partition: i32) -> bool {
         let gone = self.outdated.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.contains(&(topic_id.0, partition))
     }

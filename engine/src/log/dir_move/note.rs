@@ -3,6 +3,8 @@
 //!
 //! The file stays in the log's directory until a checkpoint of the new log directory has the same
 //! facts, and the original is gone. It lets startup distinguish the moved log from its original, and avoids rescanning it.
+//!
+//! The replica of a deleted topic has one too, without a source directory, because no checkpoint lists that log.
 
 use std::io;
 use std::path::Path;
@@ -29,6 +31,15 @@ pub(crate) struct Note {
 
 impl Note {
     pub(crate) const FILE: &str = "moved.odradek";
+
+    /// The note of a log that is kept after the deletion of its topic.
+    pub(crate) fn of_deletion(entry: Entry) -> Self {
+        Self { from: [0; 16], id: [0; 16], entry }
+    }
+
+    pub(crate) fn is_of_deletion(&self) -> bool {
+        self.id == [0; 16]
+    }
 
     /// Reads `moved.odradek` from a log's directory, if the file exists.
     ///

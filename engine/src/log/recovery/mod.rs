@@ -56,6 +56,8 @@ pub struct Report {
     pub(crate) unconfirmed_epoch: Option<UnconfirmedBatch>,
     /// Records below this offset were not read.
     pub(crate) rescanned_from: i64,
+    /// If the log has just come back from a deleted topic: the offset up to which it was committed then.
+    pub(crate) end_at_deletion: Option<i64>,
 }
 
 /// What identifies a last batch whose leader epoch may be damaged.

@@ -196,6 +196,6 @@ impl RemoteState {
     }
 }
 
-const FILE: &str = "remote-segments.odradek";
+const FILE: &str = crate::log::CATALOG_FILE;
 /// Enough for some million segments.
 const FILE_MAX: usize = 1 << 30;

@@ -1,5 +1,5 @@
 //! ManageTier (21003), v0, Odradek's own: checks the object store, writes a backup or restores a cluster,
-//! for `odradek tier`. The job runs on core 0.
+//! for `odradek tier`, and lists, undeletes or purges deleted topics. The job runs on core 0.
 
 use engine::ids::CoreId;
 use net_core::calls::Failure;
@@ -26,7 +26,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             ..ManageTierResponse::default()
         },
     };
-    cx.claim(response.topics.len() + response.findings.len()).await;
+    response.deleted.retain(|it| cx.may(Operation::Describe, ResourceKind::Topic, &it.name));
+    let listed = response.deleted.len() + response.kept.len();
+    cx.claim(response.topics.len() + response.findings.len() + listed).await;
     response.throttle_time_ms = cx.throttle_ms();
     cx.reply(&response)
 }
@@ -41,7 +43,9 @@ fn may_undelete(cx: &Cx, request: &ManageTierRequest) -> bool {
 
 async fn manage(cx: &Cx, request: ManageTierRequest) -> TierManaged {
     // The jobs name all topics and groups, and a restore creates ACLs.
-    if request.action != action::DESCRIBE
+    if !matches!(request.action, action::DESCRIBE | action::LIST_DELETED)
+        && !(matches!(request.action, action::LIST_KEPT | action::SETTLE_UNDELETED)
+            && cx.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER))
         && !cx.allows(Operation::Alter, ResourceKind::Cluster, CLUSTER)
     {
         return Err(Failure::bare(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));

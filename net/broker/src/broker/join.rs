@@ -14,6 +14,7 @@ use std::time::Duration;
 use config::Durability;
 use engine::ids::PartitionId;
 use futures_util::future::select;
+use lean::SortedSet;
 use net_core::calls::broker::PublishedMetadata;
 use net_core::core::node::{endpoints, supported_features};
 use net_metadata::boot_error::BootError;
@@ -21,16 +22,17 @@ use net_metadata::dirs::{Dirs, random_id};
 use net_metadata::quorum::UnprovenReason;
 use net_metadata::quorum::replay::RemovedTopics;
 use replication::controller::brokers::RegisterBroker;
+use replication::controller::kept::Deleted;
 use replication::controller::{agreement, node_users};
 use replication::fact::Fact;
 use replication::features::{
-    GUARDED_TIERS, SERVES_ALL_GROUPS, SERVES_MIRRORS, SERVES_REGISTRY, SERVES_TIERS,
+    GUARDED_TIERS, KEEPS_DELETED, SERVES_ALL_GROUPS, SERVES_MIRRORS, SERVES_REGISTRY, SERVES_TIERS,
     VALIDATES_SCHEMAS,
 };
 use replication::image::{self, Image, directory};
 use wire::plant::PlantedBug;
 
-use super::{Broker, copies, directories, epoch_file, publish, unsupported};
+use super::{Broker, copies, directories, epoch_file, kept, publish, unsupported};
 
 impl Broker {
     /// Registers, publishes the metadata to every core, and has the controller unfence the broker.
@@ -47,6 +49,7 @@ impl Broker {
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
         self.enter(dirs, self.previous_epoch(dirs).await).await?;
         let since = self.replica.take_removed();
+        self.keep_deleted().await;
         self.clear_deleted(removed).await;
         self.clear_deleted(&since).await;
         self.park_namesakes().await;
@@ -187,6 +190,7 @@ impl Broker {
             (SERVES_TIERS, tiers),
             (VALIDATES_SCHEMAS, 1),
             (SERVES_MIRRORS, 1),
+            (KEEPS_DELETED, 1),
         ];
         let own = own.into_iter().chain(node.config.has_registry().then_some((SERVES_REGISTRY, 1)));
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
@@ -227,6 +231,21 @@ impl Broker {
         let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
             && !self.core.rt.planted(PlantedBug::CleanAfterLoss);
         clean_shutdown_epoch(stops(dirs), known.filter(|_| !cached && !is_replicated))
+    }
+
+    /// Keeps or removes the directories of the topics whose deletion the metadata remembers. That needs no
+    /// record of the log, so it also reaches a broker that has fetched a snapshot.
+    async fn keep_deleted(&self) {
+        let image = self.replica.image();
+        let names: SortedSet<_> = Deleted::all(&image).into_iter().map(|it| it.name).collect();
+        let found = self.locations.borrow().found(|topic| names.contains(topic));
+        for (dir, topic, partition) in found {
+            let dir = &self.core.dirs[dir];
+            if kept::settle_unopened(&self.core, &image, dir, (&topic, partition)).await {
+                self.locations.borrow_mut().lose(&topic, partition);
+            }
+        }
+        kept::watch(&self.core);
     }
 
     /// Finishes deletions of the previous process: directories of topics that the replayed log

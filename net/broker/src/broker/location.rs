@@ -401,6 +401,11 @@ impl Locations {
     ) -> Option<usize> {
         let is_found = self.found.remove(&(topic.name.to_string(), partition.0)).is_some();
         let knows = |dir: &usize| self.contents[*dir].knows(topic.id, partition.0);
+        let all = || 0..self.contents.len();
+        let heir = all().find(|dir| self.contents[*dir].kept.awaits(topic.id, partition));
+        if heir.is_some() && !all().any(|dir| knows(&dir)) {
+            return heir;
+        }
         let has_it = |dir: &usize| match is_found {
             true => self.contents[*dir].holds(&topic.name, partition.0),
             false => knows(dir),

@@ -23,6 +23,7 @@ mod handover;
 mod heartbeat;
 mod integrity;
 mod join;
+pub mod kept;
 pub mod leadership;
 mod leaving;
 mod loads;
@@ -110,6 +111,8 @@ impl Broker {
         let broker = Self::new(core, replica, dirs, incarnation).await;
         core.broker.begin(&broker);
         dir_failure::watch_for_hangs(&broker);
+        // The start may need the space of deleted topics.
+        kept::watch(core);
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();

@@ -31,6 +31,7 @@ use net_core::calls::broker::{
 use net_core::core::partitions::{OfflineCause, OwnedPartition, ReopenPolicy};
 use net_core::core::walks::ITEMS_A_TURN;
 use net_core::core::{Core, Serve};
+use replication::controller::kept::Deleted;
 use replication::controller::restore;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
@@ -41,7 +42,7 @@ use replication::image::{
 use replication::names::SCHEMAS;
 
 use super::copies::{Copies, NOT_IN_SNAPSHOT};
-use super::{BrokerCore, availability, integrity, mirrored, reopen, repair};
+use super::{BrokerCore, availability, integrity, kept, mirrored, reopen, repair};
 
 impl Serve<BrokerCore> for OpenPartitions {
     fn serve(
@@ -102,6 +103,12 @@ impl Serve<BrokerCore> for ApplyChange {
                 core.isr.tick(&core).await;
             }
             reconfigure(&core, &change.delta, change.has_new_defaults).await;
+            let mut created = change.delta.topics_created.iter();
+            if created.any(|it| restore::origin_of(image, it.id).is_some())
+                && let Some(coordinators) = core.coordinators()
+            {
+                coordinators.topic_undeleted().await;
+            }
         })
     }
 }
@@ -143,15 +150,28 @@ impl Serve<BrokerCore> for DeletePartitions {
                 if let Some(coordinators) = core.coordinators() {
                     coordinators.topic_deleted(topic).await;
                 }
+                let image = &change.published.image;
+                // The note of the deletion is a proof, also in a fetched snapshot.
+                let deleted = Deleted::of(image, topic.id);
+                let removal = if deleted.is_some() { Removal::Delete } else { removal };
+                let (deleted, mut logs) =
+                    (deleted.filter(|it| kept::is_wanted(image, it)), Vec::new());
                 for (partition, _) in topic.partitions() {
-                    if removal == Removal::Delete
-                        && let Ok(open) =
-                            core.partitions.open(PartitionKey { topic: topic.id, partition })
-                    {
-                        open.release_remote_segments();
+                    let key = PartitionKey { topic: topic.id, partition };
+                    let open =
+                        core.partitions.open(key).ok().filter(|_| removal == Removal::Delete);
+                    open.iter().for_each(|it| it.release_remote_segments());
+                    match open.filter(|_| deleted.is_some()) {
+                        Some(open) => {
+                            detach(&core, topic, key);
+                            logs.push(open);
+                        }
+                        None => delete(&core, topic, partition, removal).await,
                     }
-                    delete(&core, topic, partition, removal).await;
                     pace.visit(1).await;
+                }
+                if let Some(deleted) = deleted {
+                    kept::keep_open(&core, &deleted, logs).await;
                 }
             }
             for (topic, partition) in &change.left {
@@ -359,7 +379,7 @@ async fn open_log(
         log_dir: Rc::clone(&core.dirs[dir]),
         config: Rc::clone(&config),
     };
-    let opened = open_or_replace(core, key, &topic, spec).await;
+    let opened = open_or_replace(core, image, key, &topic, spec).await;
     match opened.map_err(|error| failed(error.into(), ReopenPolicy::Later))? {
         Ok((partition, is_new)) => {
             if let Err(error) = check_tail(&partition, &topic, key, core.node.id).await {
@@ -391,11 +411,15 @@ async fn open_log(
 /// Fails if a directory cannot be set aside.
 async fn open_or_replace(
     core: &Core,
+    image: &Image,
     key: PartitionKey,
     topic: &Topic,
     spec: impl Fn() -> PartitionSpec,
 ) -> Result<Result<(Rc<Partition>, bool), OpenError>, LogError> {
     let dir = spec().log_dir;
+    if let Err(missing) = kept::inherit(core, image, &dir, topic, key.partition).await? {
+        return Ok(Err(missing));
+    }
     // The only replica keeps such records, because they may be the only copy.
     let is_replicated = topic.partition(key.partition).is_some_and(|it| it.replicas.len() > 1);
     if is_replicated && dir.is_unidentified(&topic.name, topic.id, key.partition.0).await {
@@ -542,6 +566,7 @@ async fn reconfigure(core: &Rc<BrokerCore>, delta: &Delta, has_new_defaults: boo
         resource.kind == ResourceKind::Broker
             && !resource.is_of_mirrors()
             && !resource.is_of_shortfalls()
+            && !resource.is_of_deletions()
     };
     let all =
         has_new_defaults || delta.configs_changed.iter().any(|change| of_broker(&change.resource));
@@ -583,9 +608,9 @@ async fn reconfigure(core: &Rc<BrokerCore>, delta: &Delta, has_new_defaults: boo
     }
 }
 
-async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId, removal: Removal) {
-    let key = PartitionKey { topic: topic.id, partition };
-    let location = core.partitions.location(key);
+/// Takes a partition out of this core's tables.
+fn detach(core: &Rc<BrokerCore>, topic: &Topic, key: PartitionKey) -> Option<OwnedPartition> {
+    let partition = key.partition;
     core.partitions.unsettle(key);
     core.node.checks.unproven.remove(key);
     core.isr.forget(key);
@@ -595,7 +620,13 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId, re
         availability::forget(core, key);
         core.rt.report(|| Fact::Removed { topic: topic.name.to_string(), partition: partition.0 });
     }
-    let deleted = match (owned, location) {
+    owned
+}
+
+async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId, removal: Removal) {
+    let key = PartitionKey { topic: topic.id, partition };
+    let location = core.partitions.location(key);
+    let deleted = match (detach(core, topic, key), location) {
         (Some(OwnedPartition::Open(open)), _) if removal == Removal::Delete => open.delete().await,
         (Some(OwnedPartition::Open(open)), _) => open.set_aside().await.map(|to| {
             logging::warn!(to = %to.display(), "partition directory was set aside: {NOT_IN_SNAPSHOT}");

@@ -22,6 +22,7 @@ use net_core::core::walks::{ITEMS_A_TURN, aside};
 use net_metadata::boot_error::BootError;
 use net_metadata::quorum::MetadataReplica;
 use replication::controller::agreement::Agreement;
+use replication::controller::kept::{Deleted, State};
 use replication::controller::notes::Note;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
@@ -29,7 +30,7 @@ use replication::image::{self, ConfigResource, Delta, Image, Topic};
 use wire::record::metadata::RemoveTopicRecord;
 
 use super::location::Settled;
-use super::{Broker, checkpoint_files, events};
+use super::{Broker, checkpoint_files, events, kept};
 
 /// Publishes each new commit, until the node stops.
 pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
@@ -81,8 +82,9 @@ impl Broker {
             self.put_into_effect(without, removals, &mut pending, || ()).await;
             delta = self.delta_to(&image).await;
         }
-        let changes = delta.partitions_changed.len();
+        let (changes, end) = (delta.partitions_changed.len(), image.provenance().end);
         self.put_into_effect(image, delta, &mut pending, respond).await;
+        self.core.kept.settled_to.set(end.0);
         // This may be the last holder of the partitions' old states.
         aside(&self.core.rt, changes, move || drop(before)).await;
     }
@@ -114,6 +116,7 @@ impl Broker {
         self.apply_cordon(&config);
         // A replica that left with an overtaking change is gone from the cores' image, but still has its log.
         let on_disk = self.overtaken.take().map(|before| image::delta(&before, &image));
+        kept::note_heirs(&self.core, &image, on_disk.as_ref().unwrap_or(&delta));
         let Settled { placed, left } =
             self.locations.borrow_mut().settle(on_disk.as_ref().unwrap_or(&delta));
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
@@ -172,6 +175,7 @@ impl Broker {
         // A stopped core cannot delete directories; the next start does it.
         drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
         checkpoint_files::note_removed(&self.core, change).await;
+        kept::watch(&self.core);
     }
 
     /// Queues the directory assignments and log end reports that a published change may require.
@@ -301,18 +305,24 @@ impl Broker {
     }
 }
 
-/// The image `before` without the topics that were deleted and recreated under the same name in `after`;
-/// `None` if there are none. An old topic's partitions must be deleted before the new ones can use their
-/// directories.
+/// The image `before` without the topics that were deleted and recreated under the same name, or undeleted,
+/// in `after`; `None` if there are none. An old topic's partitions must be deleted before the new ones can use
+/// their directories.
 fn without_replaced(before: &Image, after: &Image, delta: &Delta) -> Option<Image> {
+    let has_heir = |id| Deleted::of(after, id).is_some_and(|it| it.heir(after).is_some());
     let replaced = delta.topics_deleted.iter();
-    let mut replaced =
-        replaced.filter(|topic| after.topics().named(&topic.name).is_some()).peekable();
+    let mut replaced = replaced
+        .filter(|it| after.topics().named(&it.name).is_some() || has_heir(it.id))
+        .peekable();
     replaced.peek()?;
     let mut without = before.clone();
     for topic in replaced {
         let removal = RemoveTopicRecord { topic_id: topic.id.0 };
         without.replay(&removal.into()).expect("the topic is in this image");
+        if let Some(deleted) = Deleted::of(after, topic.id) {
+            let state = if has_heir(topic.id) { State::Kept } else { deleted.state };
+            without.replay(&deleted.record(state)).expect("any config fits");
+        }
     }
     Some(without)
 }

@@ -22,6 +22,7 @@ use super::Broker;
 use super::availability::state::Availability;
 use super::departed::DepartedBrokers;
 use super::dir_move::state::DirMoves;
+use super::kept::state::KeptState;
 use super::offset_files::OffsetFiles;
 use super::repair::state::Repairs;
 use super::replicas::follow::Followed;
@@ -51,6 +52,8 @@ pub struct BrokerCore {
     pub(super) dir_moves: DirMoves,
     /// What the offset checkpoint files hold. Only core 0 uses it.
     pub(super) offset_files: OffsetFiles,
+    /// The work for the replicas of deleted topics. Only core 0 uses it.
+    pub(super) kept: KeptState,
     pub replication: ReplicationMetrics,
     /// Brokers that were just fenced.
     pub departed: DepartedBrokers,
@@ -70,6 +73,8 @@ pub trait Coordinators {
     fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>);
     /// The topic's partitions are about to be deleted.
     fn topic_deleted<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, ()>;
+    /// A deleted topic has come back.
+    fn topic_undeleted(&self) -> LocalBoxFuture<'_, ()>;
     /// About a second has passed.
     fn tick(&self);
 }
@@ -103,6 +108,7 @@ impl BrokerCore {
             uncompacted: RefCell::default(),
             dir_moves: DirMoves::default(),
             offset_files: OffsetFiles::default(),
+            kept: KeptState::default(),
             replication: ReplicationMetrics::default(),
             departed: DepartedBrokers::default(),
             coordinators: OnceCell::new(),

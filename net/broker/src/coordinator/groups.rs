@@ -21,7 +21,7 @@ use wire::record::group::{GroupRecord, OffsetCommitKey};
 
 use super::host::{Host, HostedCoordinator};
 use super::topics::Topics;
-use super::{CoordinatorCore, cuts, load, share_state};
+use super::{CoordinatorCore, cuts, kept, load, share_state};
 
 /// What the host of a shard needs to serve its requests.
 pub struct GroupShardContext {
@@ -39,10 +39,12 @@ impl HostedCoordinator for Shard {
 
     fn began_serving(host: &Rc<Host<Self>>) {
         cuts::lower_after_load(host);
+        kept::follow_after_load(host);
     }
 
     async fn expire_old(host: &Host<Self>) {
         host.with(|shard, now| shard.forget_unknown_share_topics(now));
+        kept::follow_fates(host).await;
         host.walk(&mut host.rt.pace(), &mut |shard, now, name| {
             shard.expire_offsets_of(host.for_expiry(now), name)
         })

@@ -19,6 +19,7 @@ pub mod features;
 pub mod groups;
 pub mod host;
 mod hosts;
+mod kept;
 mod load;
 pub mod open_txns;
 mod patterns;
@@ -36,7 +37,9 @@ use std::rc::Rc;
 
 use config::Config;
 use coordinator::Memory;
-use coordinator::group::{Assignor, ConsumerSettings, GroupSettings, MigrationPolicy, Shard};
+use coordinator::group::{
+    Assignor, ConsumerSettings, GroupSettings, MigrationPolicy, Shard, TopicFate,
+};
 use engine::compress::{Codec, Compression};
 use engine::partition::Partition;
 use engine::rt::Rt;
@@ -140,7 +143,7 @@ impl Groups {
 
     /// Handles a deleted topic: ends the hosts of its partitions, and removes the topic from all
     /// other groups.
-    pub(crate) async fn topic_deleted(&self, rt: &Rt, name: &str, id: Uuid) {
+    pub(crate) async fn topic_deleted(&self, rt: &Rt, name: &str, id: Uuid, fate: &TopicFate) {
         let (ended, others): (Vec<_>, Vec<_>) =
             self.all().into_iter().partition(|host| name == CONSUMER_OFFSETS && host.is_in(id));
         for host in ended {
@@ -148,8 +151,13 @@ impl Groups {
         }
         let mut pace = rt.pace();
         for host in others {
-            host.walk(&mut pace, &mut |shard, _, group| shard.topic_deleted_in(group, name, id))
+            // A host that is loading has old offsets. It moves the right ones when it begins to serve.
+            if host.is_loaded() || *fate == TopicFate::Gone {
+                host.walk(&mut pace, &mut |shard, _, group| {
+                    shard.follow_fate(group, (name, id), fate)
+                })
                 .await;
+            }
             host.with(|shard, now| shard.share_topic_deleted(now, id));
         }
     }

@@ -12,7 +12,7 @@ use replication::image::Topic;
 
 use super::features::Releases;
 use super::share_state::ShareStates;
-use super::{Groups, Transactions};
+use super::{Groups, Transactions, kept};
 use crate::broker::{BrokerCore, Coordinators};
 
 /// A core with its group, transaction and share coordinators.
@@ -64,9 +64,20 @@ impl Coordinators for CoordinatorCore {
 
     fn topic_deleted<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, ()> {
         lean::boxed(async move {
-            self.groups.topic_deleted(&self.rt, &topic.name, topic.id.0).await;
+            let fate = kept::fate_of(self, topic.id.0);
+            self.groups.topic_deleted(&self.rt, &topic.name, topic.id.0, &fate).await;
             self.transactions.topic_deleted(&topic.name);
-            self.share_states.topic_deleted(topic.id.0);
+            if !kept::keeps_share_state(self, topic.id.0) {
+                self.share_states.topic_deleted(topic.id.0);
+            }
+        })
+    }
+
+    fn topic_undeleted(&self) -> LocalBoxFuture<'_, ()> {
+        lean::boxed(async move {
+            for host in self.groups.all().iter().filter(|it| it.is_loaded()) {
+                kept::follow_fates(host).await;
+            }
         })
     }
 

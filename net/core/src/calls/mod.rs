@@ -94,7 +94,9 @@ use self::share_state::ShareStateCall;
 use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsHeartbeatCall,
 };
-use self::tier::{CheckFence, ManageTier, SubscribeCatalog, TrimRemoteMetadata, UpdateCatalog};
+use self::tier::{
+    CheckFence, ManageTier, SettleUndeleted, SubscribeCatalog, TrimRemoteMetadata, UpdateCatalog,
+};
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -174,6 +176,7 @@ macro_rules! every_call {
                 TrimRemoteMetadata -> Result<(), Failure>;
                 CheckFence -> tier::FenceChecked;
                 ManageTier -> tier::TierManaged;
+                SettleUndeleted -> tier::TierManaged;
                 ListOffsets -> logs::FoundOffsets;
                 FindEpochEnds -> logs::EpochEnds;
                 ListProducers -> logs::Producers;

@@ -17,6 +17,9 @@ pub struct UpdateCatalog(pub PartitionKey, pub CatalogUpdate);
 /// Deletes the records before this offset from a partition of `__remote_log_metadata` that this broker leads.
 pub struct TrimRemoteMetadata(pub PartitionKey, pub i64);
 
+/// To the core that leads a partition of an undeleted topic: ends the transactions of this leader epoch and earlier ones.
+pub struct SettleUndeleted(pub PartitionKey, pub i32);
+
 /// To core 0: whether another cluster was restored from this one's objects.
 pub struct CheckFence;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use net_core::core::node::{endpoints, supported_features};
 use replication::controller::activate::RegisterController;
 use replication::controller::node_users;
-use replication::features::SERVES_MIRRORS;
+use replication::features::{KEEPS_DELETED, SERVES_MIRRORS};
 use replication::image::LevelRange;
 use replication::quorum::format::bootstrap_levels;
 use replication::record::MetadataRecord;
@@ -67,7 +67,8 @@ impl ActivationContext {
     pub(super) fn registration(&self) -> RegisterController {
         let node = &self.replica.core.node;
         let mirrors = (SERVES_MIRRORS.to_owned(), LevelRange { min: 0, max: 1 });
-        let own = [mirrors].into_iter().chain(node_users::listed_user(&node.config));
+        let keeps = (KEEPS_DELETED.to_owned(), mirrors.1);
+        let own = [mirrors, keeps].into_iter().chain(node_users::listed_user(&node.config));
         RegisterController {
             id: node.id,
             incarnation: self.incarnation,

@@ -40,8 +40,8 @@ pub(super) async fn make_way(
     if has_records || (entry.is_some() && !is_frozen) {
         let message = format!(
             "the schemas are not copied, because this cluster has its own in {SCHEMAS}, whose ids may \
-             collide with the source's; if no record here needs them, run `odradek topic delete {SCHEMAS}`, \
-             and otherwise add that topic to the mirror's topics.exclude"
+             collide with the source's; if no record here needs them, run `odradek topic delete {SCHEMAS}` \
+             while no broker has odradek.registry.listener, and otherwise add that topic to the mirror's topics.exclude"
         );
         findings.add(problem::TOPIC_REJECTED, SCHEMAS, &message);
         return false;

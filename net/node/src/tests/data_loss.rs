@@ -2,6 +2,7 @@
 
 mod damaged_leaders;
 mod random_damage;
+mod undelete;
 
 use std::cell::RefCell;
 use std::net::SocketAddr;

@@ -24,6 +24,8 @@ use wire::msg::metadata::{MetadataRequest, MetadataResponse};
 
 use crate::testing::{Client, Whole};
 
+const NO_GRACE: &str = "odradek.tier.delete.grace.ms=0";
+
 /// Topics with so many settings that each takes some 2.5 KB of metadata.
 fn topics(count: usize) -> CreateTopics {
     let keys = [
@@ -295,7 +297,7 @@ fn a_topic_deleted_and_made_again_in_one_publication_is_served() {
 
 #[test]
 fn a_directory_that_could_not_be_deleted_makes_room_for_a_topic_of_its_name() {
-    let node = Whole::start(11, 1, &[]);
+    let node = Whole::start(11, 1, &[NO_GRACE]);
     let code = node.run(|rt, addr| async move { create(&rt, addr, "t", 2).await });
     assert_eq!(code, ErrorCode::NONE);
     node.world.fail_next(node.node, Path::new("/data/t-0"), DiskOp::Meta, libc::EIO);
@@ -310,7 +312,7 @@ fn a_directory_that_could_not_be_deleted_makes_room_for_a_topic_of_its_name() {
 
 #[test]
 fn what_waits_for_removal_goes_after_a_restart() {
-    let mut node = Whole::start(6, 2, &[]);
+    let mut node = Whole::start(6, 2, &[NO_GRACE]);
     node.run(|rt, addr| async move {
         assert_eq!(create(&rt, addr, "t", 3).await, ErrorCode::NONE);
         assert_eq!(delete(&rt, addr, "t").await, ErrorCode::NONE);

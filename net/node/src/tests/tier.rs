@@ -26,7 +26,7 @@ const METADATA: &str = "__remote_log_metadata";
 const HOUR_MS: i64 = 3_600_000;
 const NO_LOCAL: (&str, &str) = ("local.retention.bytes", "1");
 
-fn start(more: &[&str]) -> Whole {
+pub(super) fn start(more: &[&str]) -> Whole {
     let settings = [
         "odradek.tier.url=file:///tier",
         "odradek.tier.sweep.interval.ms=5000",
@@ -38,15 +38,18 @@ fn start(more: &[&str]) -> Whole {
     Whole::start(1, 1, &[&settings, more].concat())
 }
 
-fn with_client<T: 'static>(node: &Whole, task: impl AsyncFnOnce(&mut Client) -> T + 'static) -> T {
+pub(super) fn with_client<T: 'static>(
+    node: &Whole,
+    task: impl AsyncFnOnce(&mut Client) -> T + 'static,
+) -> T {
     node.run(|rt, addr| async move { task(&mut Client::connect(&rt, addr).await).await })
 }
 
-fn wait(node: &Whole, seconds: u64) {
+pub(super) fn wait(node: &Whole, seconds: u64) {
     node.world.run_for(Duration::from_secs(seconds));
 }
 
-fn create(node: &Whole, topic: &'static str, local: (&'static str, &'static str)) {
+pub(super) fn create(node: &Whole, topic: &'static str, local: (&'static str, &'static str)) {
     let configs = [
         ("remote.storage.enable", "true"),
         ("internal.segment.bytes", "30000"),
@@ -58,7 +61,7 @@ fn create(node: &Whole, topic: &'static str, local: (&'static str, &'static str)
 }
 
 /// Writes records that each fill a segment, and gives the node time for its uploads.
-fn fill(node: &Whole, topic: &'static str, records: usize, ahead_ms: i64) {
+pub(super) fn fill(node: &Whole, topic: &'static str, records: usize, ahead_ms: i64) {
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         for _ in 0..records {
@@ -75,7 +78,7 @@ fn fill(node: &Whole, topic: &'static str, records: usize, ahead_ms: i64) {
 }
 
 /// The keys of a topic's uploaded segments, by offset.
-fn logs(node: &Whole, topic: &str) -> Vec<String> {
+pub(super) fn logs(node: &Whole, topic: &str) -> Vec<String> {
     let mut keys = node.world.bucket().keys();
     keys.retain(|key| key.starts_with(&format!("{topic}-")) && key.ends_with(".log"));
     keys
@@ -90,7 +93,7 @@ fn tier_of(node: &Whole, topic: &str) -> TierFacts {
     facts(node).replica(topic, 0).and_then(|it| it.tier.clone()).expect("it is tiered")
 }
 
-fn manage(node: &Whole, request: ManageTierRequest) -> ManageTierResponse {
+pub(super) fn manage(node: &Whole, request: ManageTierRequest) -> ManageTierResponse {
     let mut job_id = Uuid::ZERO;
     node.world.client_rt().fill_random(&mut job_id.0);
     let request = ManageTierRequest { job_id, ..request };

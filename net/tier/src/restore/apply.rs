@@ -24,25 +24,26 @@ use wire::record::metadata;
 use super::partition::Log;
 use super::plan::Plan;
 use super::{compacted, groups};
-use crate::manage::Job;
+use crate::manage::{Job, Task};
 use crate::metadata_log;
 
 /// A partition of a restored topic.
 type Part<'a> = (&'a RestoredTopic, i32, &'a Log);
 
 /// Asks the controller whether it would take a step.
-pub(super) async fn validate(job: Job<'_>, step: RestoreStep) -> Result<(), String> {
-    send(job, RestoreStep { validate_only: true, ..step }).await.map(drop)
+pub(super) async fn validate(job: impl Into<Task<'_>>, step: RestoreStep) -> Result<(), String> {
+    send(job.into(), RestoreStep { validate_only: true, ..step }).await.map(drop)
 }
 
-pub(super) async fn commit(job: Job<'_>, step: RestoreStep) -> Result<(), String> {
+pub(super) async fn commit(job: impl Into<Task<'_>>, step: RestoreStep) -> Result<(), String> {
+    let job = job.into();
     for rejection in send(job, step).await? {
         job.report.problem("setting_left_out", rejection);
     }
     Ok(())
 }
 
-async fn send(job: Job<'_>, step: RestoreStep) -> Result<Vec<String>, String> {
+async fn send(job: Task<'_>, step: RestoreStep) -> Result<Vec<String>, String> {
     let link = ControllerLink::of(&job.core.broker.controller);
     let sent = persist(job, async || link.forward(RestoreMetadata::of(step.clone())).await);
     match sent.await.and_then(|outcome| outcome.map_err(Failure::from)) {
@@ -55,9 +56,10 @@ async fn send(job: Job<'_>, step: RestoreStep) -> Result<Vec<String>, String> {
 
 /// Repeats `attempt` while it fails as it does during a change of leader.
 pub(super) async fn persist<T>(
-    Job { core, .. }: Job<'_>,
+    job: impl Into<Task<'_>>,
     mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    let core = job.into().core;
     let give_up = core.rt.now() + RETRY_TIMEOUT;
     loop {
         match attempt().await {
@@ -75,9 +77,10 @@ pub(super) async fn persist<T>(
 
 /// Waits until this broker's metadata shows a change that the controller has committed.
 pub(super) async fn until_published(
-    job: Job<'_>,
+    job: impl Into<Task<'_>>,
     shows: impl Fn(&Image) -> bool,
 ) -> Result<(), String> {
+    let job = job.into();
     let behind =
         || Failure::network("this broker's metadata does not catch up with the controller");
     let shown = persist(job, async || job.core.with_image(&shows).then_some(()).ok_or_else(behind));
@@ -85,7 +88,12 @@ pub(super) async fn until_published(
 }
 
 /// The leader of a partition.
-pub(super) fn leader(job: Job<'_>, topic: TopicId, partition: i32) -> Result<BrokerId, Failure> {
+pub(super) fn leader<'a>(
+    job: impl Into<Task<'a>>,
+    topic: TopicId,
+    partition: i32,
+) -> Result<BrokerId, Failure> {
+    let job = job.into();
     let leader =
         job.core.with_image(|it| it.topics().partition(topic, PartitionId(partition))?.leader);
     leader.ok_or(Failure::bare(ErrorCode::LEADER_NOT_AVAILABLE))
@@ -196,7 +204,7 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
         .try_collect::<()>()
         .await?;
     compacted::restore(job, restore, plan).await?;
-    groups::restore(job, &plan.groups).await?;
+    groups::restore(job.into(), &plan.groups).await?;
     job.report.progress("restoring configs, ACLs and quotas");
     for settings in job.core.with_image(|image| setting_steps(job, image, &plan.settings)) {
         commit(job, RestoreStep { settings, ..restore.step(phase::RUNNING) }).await?;

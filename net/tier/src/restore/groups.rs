@@ -17,9 +17,9 @@ use wire::msg::offset_commit::{
 use wire::record::backup::{BackupGroup, BackupOffset};
 
 use super::apply::{leader, persist};
-use crate::manage::Job;
+use crate::manage::Task;
 
-pub(super) async fn restore(job: Job<'_>, groups: &[BackupGroup]) -> Result<(), String> {
+pub(super) async fn restore(job: Task<'_>, groups: &[BackupGroup]) -> Result<(), String> {
     if groups.is_empty() {
         return Ok(());
     }
@@ -31,7 +31,7 @@ pub(super) async fn restore(job: Job<'_>, groups: &[BackupGroup]) -> Result<(), 
 }
 
 /// The id of the offsets topic and its number of partitions. Creates it if it is missing.
-async fn offsets_topic(Job { core, .. }: Job<'_>) -> Result<(TopicId, usize), Failure> {
+async fn offsets_topic(Task { core, .. }: Task<'_>) -> Result<(TopicId, usize), Failure> {
     let find = |image: &Image| {
         image.topics().named(CONSUMER_OFFSETS).map(|it| (it.id, it.partition_count()))
     };
@@ -45,7 +45,7 @@ async fn offsets_topic(Job { core, .. }: Job<'_>) -> Result<(TopicId, usize), Fa
 }
 
 async fn restore_group(
-    job: Job<'_>,
+    job: Task<'_>,
     (topic, partitions): (TopicId, usize),
     group: &BackupGroup,
 ) -> Result<(), String> {
@@ -83,7 +83,7 @@ fn by_topic<'a>(
 }
 
 async fn commit(
-    Job { core, .. }: Job<'_>,
+    Task { core, .. }: Task<'_>,
     coordinator: BrokerId,
     group: &BackupGroup,
 ) -> Result<(), Failure> {
@@ -115,7 +115,7 @@ async fn commit(
 }
 
 async fn start_shares(
-    Job { core, .. }: Job<'_>,
+    Task { core, .. }: Task<'_>,
     coordinator: BrokerId,
     group: &BackupGroup,
 ) -> Result<(), Failure> {

@@ -338,7 +338,11 @@ fn describe_losses(partition: &str, log: &Log, report: &Report) {
 }
 
 /// The topic's overrides, and its old retention if this cluster's default would change that.
-fn restored_configs(old: &BackupTopic, node: &Config, keeps_everything: bool) -> Configs {
+pub(super) fn restored_configs(
+    old: &BackupTopic,
+    node: &Config,
+    keeps_everything: bool,
+) -> Configs {
     let mut configs = configs_of(old);
     let here = TopicConfig::effective(node, &configs);
     let bytes_here = here.retention_bytes.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));

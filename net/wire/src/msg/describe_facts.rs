@@ -290,7 +290,7 @@ wire! {
         /// has seen.
         metadata_offset: i64 = -1,
         /// `node`, `controller`, `leader`, `isr`, `reassignment`, `topic`, `config`, `security`,
-        /// `rebalance` or `memory`.
+        /// `rebalance`, `purge` or `memory`.
         kind: String,
         /// The event made the cluster less safe or less available.
         is_warning: bool,

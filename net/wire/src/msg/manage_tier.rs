@@ -1,5 +1,5 @@
 //! ManageTier, v0, Odradek's own: a broker checks the object store, writes a backup, or restores a
-//! cluster from it.
+//! cluster from it. It also lists, undeletes and purges deleted topics, which needs no store.
 //!
 //! The work may take minutes, so it is a job. The client repeats its request until the job is done.
 
@@ -20,12 +20,19 @@ pub mod action {
     pub const CONFIRM: i8 = 4;
     /// Lets the original cluster go on after a restore that was not confirmed.
     pub const RESUME: i8 = 5;
-    /// Deletes the remote segments of a topic that no longer exists.
+    /// Deletes the replicas and the remote segments of a topic that no longer exists.
     pub const PURGE: i8 = 6;
     /// Writes the records that the metadata topic has lost again, from the segments' manifests.
     pub const REBUILD: i8 = 7;
-    /// Copies the remote segments of a deleted topic into a new one.
+    /// Brings a deleted topic back, with a new id.
     pub const UNDELETE: i8 = 8;
+    /// Lists the deleted topics that can come back.
+    pub const LIST_DELETED: i8 = 9;
+    /// Lists the replicas of deleted topics on this broker. Other brokers send it.
+    pub const LIST_KEPT: i8 = 10;
+    /// Has the leader of an undeleted partition abort the transactions that were open at the deletion, and report where
+    /// the old records end. The broker that runs the undelete sends it.
+    pub const SETTLE_UNDELETED: i8 = 11;
 }
 
 wire! {
@@ -39,8 +46,9 @@ wire! {
         deletes_unknown: bool,
         /// Restore: the lost cluster's id or folder; empty if the store has only one.
         /// Undelete: the topic's id; empty if only one deleted topic had its name.
+        /// List of kept replicas: the id of the only topic to list, with its offsets. Settling: the new topic's id.
         source: String,
-        /// Restore, undelete, purge and rebuild: changes nothing.
+        /// Restore, undelete, purge and rebuild: changes nothing. List of deleted topics: gives only the count `grace_ms`.
         is_dry_run: bool,
         /// Restore: leaves the store as it is, so the original cluster may be running.
         is_drill: bool,
@@ -48,7 +56,7 @@ wire! {
         with_unlisted: bool,
         /// Restore and undelete: also the segments before a missing one.
         keeps_gaps: bool,
-        /// Restore: gives the tiered topics unlimited retention.
+        /// Restore: gives the tiered topics unlimited retention. Undelete: gives it to the topic.
         keeps_everything: bool,
         /// Restore and undelete: the replication factor of all topics; -1 for the one that each had.
         replication_factor: i16 = -1,
@@ -56,6 +64,11 @@ wire! {
         topic: Option<String> [0.., tag 0] = None,
         /// Undelete: the name of the new topic, if it is not the old one.
         new_name: Option<String> [0.., tag 1] = None,
+        /// Undelete: brings back only the remote segments, although the brokers should have the replicas too.
+        is_from_store: bool [0.., tag 10],
+        /// Settling: the partition, and its last leader epoch before the deletion.
+        partition: i32 [0.., tag 11],
+        leader_epoch: i32 [0.., tag 12],
     }
 
     /// The job's report so far.
@@ -71,6 +84,41 @@ wire! {
         topics: Vec<TierTopic>,
         /// At most a thousand of each kind.
         findings: Vec<TierFinding>,
+        /// The oldest deletion first.
+        deleted: Vec<DeletedTopic> [0.., tag 10],
+        kept: Vec<KeptReplica> [0.., tag 11],
+        /// With `kept`: the end of the metadata that the broker's disks agree with.
+        metadata_end: i64 [0.., tag 12],
+    }
+
+    /// A deleted topic that the disks or the store still have.
+    struct DeletedTopic {
+        name: String,
+        topic_id: Uuid,
+        /// 0 if only the store has the topic.
+        partitions: i32,
+        /// −1 if no deletion is recorded.
+        deleted_ms: i64,
+        /// When it goes; −1 while it waits for an operator.
+        due_ms: i64,
+        /// The size of all replicas on the brokers that have responded.
+        local_bytes: i64,
+        remote_bytes: i64,
+        /// Why it cannot come back whole at present; empty if it can.
+        obstacle: String,
+    }
+
+    /// A replica of a deleted topic.
+    struct KeptReplica {
+        topic_id: Uuid,
+        partition: i32,
+        bytes: i64,
+        /// The offsets are 0 unless the request names the topic.
+        log_start: i64,
+        /// The base offset of the first segment on the disk.
+        local_start: i64,
+        /// The records below this offset were committed and synced.
+        committed_end: i64,
     }
 
     /// A figure of the report. Each kind of finding has one too.

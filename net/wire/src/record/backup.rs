@@ -18,6 +18,8 @@ pub mod phase {
     pub const UNDELETE_CREATED: i8 = 4;
     /// The undelete is finished or abandoned.
     pub const UNDELETE_ENDED: i8 = 5;
+    /// The deleted topic can no longer come back, and the brokers remove its replicas.
+    pub const PURGED: i8 = 6;
 }
 
 wire! {

@@ -5,7 +5,6 @@ use engine::ids::TopicId;
 use wire::mirror::schemas_step;
 use wire::primitives::Uuid;
 
-use crate::controller::delete::TopicRef;
 use crate::controller::{Controller, Decision, ErrorKind, Rejection};
 use crate::mirror::{Mirror, MirrorState, MirroredTopic, TopicState, entries};
 use crate::names::SCHEMAS;
@@ -39,6 +38,7 @@ impl Controller {
                     )));
                 }
                 let rejection = self.check_all_serve_mirrors().err();
+                let rejection = rejection.or_else(|| self.check_unprotected(SCHEMAS).err());
                 if rejection.is_none() {
                     self.enter(id, &frozen, &mut records);
                 }
@@ -48,16 +48,12 @@ impl Controller {
                 // The topic gets its next epochs, and loses its entry.
                 self.enter(id, &frozen, &mut records);
                 records[0] = entries::record(entries::topic_key(id), None);
-                let mut released = self.decide(records, None);
+                let released = self.decide(records, None);
                 if step != schemas_step::DELETE || !is_wanted {
                     return released;
                 }
                 // The time is that of a grace period for remote segments, and an empty topic has none.
-                let deletion = self.delete_topics(&[TopicRef { name: None, id: Some(id) }], 0);
-                let deletion = deletion.map(|outcomes| {
-                    released.outcome = outcomes.into_iter().find_map(|it| it.result.err());
-                });
-                released.then(deletion)
+                released.then(self.remove_topics(&[id].into(), 0))
             }
             _ => Decision::unchanged(None),
         }

@@ -1,12 +1,15 @@
-//! The controller's part of `odradek tier undelete`: it records which segments are being copied, so that no
-//! sweeper deletes them, and creates the new topic.
+//! The controller's part of an undelete or a purge. It records which topic is coming back, so that no broker deletes
+//! its replicas or segments, and creates the new topic. One without partitions in the request
+//! [inherits](super::inherit) them.
 
+use config::TopicConfig;
 use engine::ids::TopicId;
 use wire::record::backup::{RestoredTopic, phase};
 use wire::record::metadata::MetadataRecord;
 
 use super::{MALFORMED, RestoreStep, note, resource};
 use crate::controller::create::TOO_MANY;
+use crate::controller::kept::{Deleted, State};
 use crate::controller::{
     Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, OperationContext, Rejection,
 };
@@ -74,32 +77,51 @@ impl Controller {
         let undelete = Undelete { source, copy, name: topic.name.clone() };
         let is_begun = Undelete::of(&self.image, source).as_ref() == Some(&undelete);
         let mut rejections = Vec::new();
+        let deleted = Deleted::of(&self.image, source);
+        let mut create = |rejections: &mut Vec<String>| {
+            self.check_undeletable(&undelete, topic)?;
+            match topic.partitions.is_empty() {
+                true => self.inherit_topic(source, topic, rejections),
+                false => self.restore_topic(turn, topic, rejections),
+            }
+        };
         let records = match request.phase {
             phase::UNDELETE_BEGUN => {
-                self.check_undeletable(&undelete)?;
                 // What would reject the topic should do so before its segments are copied.
-                self.restore_topic(turn, topic, &mut Vec::new())?;
+                create(&mut Vec::new())?;
                 Vec::from_iter((!is_begun).then(|| undelete.record()))
             }
-            phase::UNDELETE_CREATED if is_begun => {
-                self.check_undeletable(&undelete)?;
-                self.restore_topic(turn, topic, &mut rejections)?
-            }
+            phase::UNDELETE_CREATED if is_begun => create(&mut rejections)?,
             phase::UNDELETE_CREATED => {
                 let text = "a purge or another undelete of the topic has ended this one";
                 return Err(Rejection::new(ErrorKind::InvalidRequest, text));
             }
-            _ => Vec::from_iter(is_begun.then(|| undelete.removal())),
+            phase::PURGED if Undelete::of(&self.image, source).is_some() => {
+                let text = "an undelete of the topic has begun meanwhile";
+                return Err(Rejection::new(ErrorKind::InvalidRequest, text));
+            }
+            phase::PURGED => {
+                let kept = deleted.filter(|it| it.state == State::Kept);
+                kept.map(|it| it.purge(&self.image)).unwrap_or_default()
+            }
+            _ => {
+                let inherited = deleted.filter(|it| it.state == State::Undeleted(copy));
+                let details =
+                    inherited.into_iter().flat_map(|it| it.removal_of_details(&self.image));
+                details.chain(is_begun.then(|| undelete.removal())).collect()
+            }
         };
         Ok(self.decide(records, rejections))
     }
 
-    fn check_undeletable(&self, undelete: &Undelete) -> Result<(), Rejection> {
+    fn check_undeletable(&self, undelete: &Undelete, new: &RestoredTopic) -> Result<(), Rejection> {
         let reject = |text: String| Err(Rejection::new(ErrorKind::InvalidRequest, text));
         if let Some(topic) = self.image.topics().get(undelete.source) {
             return reject(format!("topic {} is not deleted", topic.name));
         }
-        for broker in self.image.brokers().iter() {
+        let configs = new.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+        let is_tiered = !new.partitions.is_empty() || TopicConfig::enables_tiering(&configs);
+        for broker in self.image.brokers().iter().filter(|_| is_tiered) {
             if !broker.features.get(SERVES_TIERS).is_some_and(|it| it.contains(GUARDED_TIERS)) {
                 return reject(format!(
                     "broker {} is Apache Kafka, an older Odradek, or has no odradek.tier.url, so it \
@@ -112,7 +134,7 @@ impl Controller {
         if others >= UNFINISHED_MAX {
             return reject(format!(
                 "{others} undeletes are unfinished, which is the limit; repeat or purge those that \
-                 `odradek tier status` lists"
+                 `odradek topic list --deleted` shows"
             ));
         }
         Ok(())

@@ -6,7 +6,9 @@ mod status;
 use std::io::{self, IsTerminal};
 
 use anyhow::{Context, Result, bail};
+use client::cluster::Cluster;
 use client::conn::{Conn, check_code};
+use client::executor::{confirm, is_interactive, note};
 use client::times::now_ms;
 use operations::words::{count, printable, size, span};
 use serde_json::{Map, Value, json};
@@ -14,7 +16,7 @@ use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, TierFinding,
 use wire::primitives::Uuid;
 
 use super::table::print;
-use crate::args::{RestoreArgs, TierCommand, TierJob, UndeleteArgs};
+use crate::args::{PurgeArgs, RestoreArgs, TierCommand, TierJob, UndeleteArgs};
 
 pub(crate) fn run(command: TierCommand) -> Result<()> {
     let plain = |action| ManageTierRequest { action, ..ManageTierRequest::default() };
@@ -28,11 +30,8 @@ pub(crate) fn run(command: TierCommand) -> Result<()> {
         TierCommand::Restore(args) => carry_out(&args.job, restore(&args)),
         TierCommand::Confirm(job) => carry_out(&job, plain(action::CONFIRM)),
         TierCommand::Resume(job) => carry_out(&job, plain(action::RESUME)),
-        TierCommand::Undelete(args) => carry_out(&args.job, undelete(&args)),
-        TierCommand::Purge { topic, job, dry_run: is_dry_run } => carry_out(
-            &job,
-            ManageTierRequest { topic: Some(topic), is_dry_run, ..plain(action::PURGE) },
-        ),
+        TierCommand::Undelete(args) => undelete(&UndeleteArgs { keep_everything: true, ..args }),
+        TierCommand::Purge(args) => purge(&args),
         TierCommand::Rebuild { job, dry_run: is_dry_run } => {
             carry_out(&job, ManageTierRequest { is_dry_run, ..plain(action::REBUILD) })
         }
@@ -53,27 +52,59 @@ fn restore(args: &RestoreArgs) -> ManageTierRequest {
     }
 }
 
-fn undelete(args: &UndeleteArgs) -> ManageTierRequest {
-    ManageTierRequest {
+pub(super) fn undelete(args: &UndeleteArgs) -> Result<()> {
+    let request = ManageTierRequest {
         action: action::UNDELETE,
         topic: Some(args.topic.clone()),
         source: args.id.clone().unwrap_or_default(),
         new_name: args.new_name.clone(),
         is_dry_run: args.dry_run,
         keeps_gaps: args.keep_gaps,
+        keeps_everything: args.keep_everything,
+        is_from_store: args.from_store,
         replication_factor: args.replication_factor.unwrap_or(-1),
         ..ManageTierRequest::default()
+    };
+    carry_out(&args.job, request)
+}
+
+pub(super) fn purge(args: &PurgeArgs) -> Result<()> {
+    let (cluster, mut topic) = (&mut args.job.bootstrap.connect()?, args.topic.clone());
+    let request = |topic: &str, is_dry_run| {
+        let (action, topic) = (action::PURGE, Some(topic.to_owned()));
+        ManageTierRequest { action, topic, is_dry_run, ..ManageTierRequest::default() }
+    };
+    if !args.yes && !args.dry_run && is_interactive() {
+        // The id makes sure that the answer is about this topic, and not a namesake that is deleted meanwhile.
+        let deleted = list_deleted(cluster).map(|it| it.deleted).unwrap_or_default();
+        if let [only] = deleted.iter().filter(|it| it.name == topic).collect::<Vec<_>>()[..] {
+            topic = only.topic_id.to_string();
+        }
+        note(&printable(&await_job(cluster, request(&topic, true))?.summary));
+        confirm(
+            &format!("Purge topic {}? It can then no longer come back.", args.topic),
+            "the purge",
+        )?;
     }
+    present(&args.job, &await_job(cluster, request(&topic, args.dry_run))?)
+}
+
+pub(super) fn list_deleted(cluster: &mut Cluster) -> Result<ManageTierResponse> {
+    send(cluster.any(), &ManageTierRequest { action: action::LIST_DELETED, ..Default::default() })
 }
 
 fn carry_out(job: &TierJob, request: ManageTierRequest) -> Result<()> {
+    present(job, &await_job(&mut job.bootstrap.connect()?, request)?)
+}
+
+fn await_job(cluster: &mut Cluster, request: ManageTierRequest) -> Result<ManageTierResponse> {
     let request = ManageTierRequest { job_id: Uuid(security::client::random_bytes()), ..request };
-    let (mut cluster, mut shown) = (job.bootstrap.connect()?, String::new());
+    let mut shown = String::new();
     // Each response takes up to a second.
-    let report = loop {
+    loop {
         let report = send(cluster.any(), &request)?;
         if report.is_done {
-            break report;
+            return Ok(report);
         }
         // A log file gets each step once, without the changes of its numbers.
         let is_terminal = io::stderr().is_terminal();
@@ -82,10 +113,13 @@ fn carry_out(job: &TierJob, request: ManageTierRequest) -> Result<()> {
             eprintln!("{}", printable(&report.summary));
             shown = step;
         }
-    };
+    }
+}
+
+fn present(job: &TierJob, report: &ManageTierResponse) -> Result<()> {
     match job.json {
-        true => println!("{}", to_json(&report)),
-        false => show(&report),
+        true => println!("{}", to_json(report)),
+        false => show(report),
     }
     fail_for(&report.findings)
 }
@@ -160,7 +194,7 @@ fn show_findings(findings: &[TierFinding]) {
     }
 }
 
-fn fail_for(findings: &[TierFinding]) -> Result<()> {
+pub(super) fn fail_for(findings: &[TierFinding]) -> Result<()> {
     match findings.iter().filter(|it| it.is_problem).count() {
         0 => Ok(()),
         problems => bail!("{} reported", count(problems, "problem is", "problems are")),

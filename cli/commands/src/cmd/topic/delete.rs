@@ -1,14 +1,14 @@
 //! `odradek topic delete`.
 
-use std::io::{self, IsTerminal};
-
 use anyhow::Result;
 use client::cluster::{Cluster, missing};
 use client::conn::code_of;
-use client::executor::{confirm, note};
-use client::topics;
-use engine::tier::record::METADATA_TOPIC;
+use client::executor::{confirm, is_interactive, note};
+use client::{extents, topics};
+use lean::SortedMap;
+use operations::words::count;
 use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
 
 pub(super) fn run(
     cluster: &mut Cluster,
@@ -16,11 +16,11 @@ pub(super) fn run(
     if_exists: bool,
     yes: bool,
 ) -> Result<()> {
-    if !yes && is_interactive() {
-        confirm_own_topics(cluster, names)?;
-    }
+    let shown = if !yes && is_interactive() { ask(cluster, names)? } else { SortedMap::new() };
     for name in names {
-        match topics::delete(cluster, name) {
+        // The answer was not about a topic that has got the name since.
+        match topics::delete_exactly(cluster, name, shown.get(name).copied().unwrap_or(Uuid::ZERO))
+        {
             Err(error) if if_exists && code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             }
             outcome => {
@@ -35,56 +35,36 @@ pub(super) fn run(
     Ok(())
 }
 
-/// A script that was started from a terminal still has it as its input, but often captures an output.
-fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Asks about all of the brokers' own topics before any topic is deleted, so that a no changes nothing.
-fn confirm_own_topics(cluster: &mut Cluster, names: &[String]) -> Result<()> {
-    for (name, loss) in names.iter().filter_map(|name| Some((name, loss(name)?))) {
-        if !cluster.topics_of([name.as_str()])?.is_empty() {
-            note(loss);
-            confirm(&format!("Delete topic {name}?"), "the deletion")?;
+/// Asks once, before any topic is deleted, so that a no changes nothing. Topics without records need no question.
+/// Returns the ids of the topics that exist.
+fn ask(cluster: &mut Cluster, names: &[String]) -> Result<SortedMap<String, Uuid>> {
+    let found: Vec<_> =
+        cluster.topics_of(names.iter().map(String::as_str))?.into_values().collect();
+    let mut filled = Vec::new();
+    // The cluster rejects the deletion of its internal topics.
+    for topic in found.iter().filter(|it| !it.internal) {
+        let extents = extents::of(cluster, std::slice::from_ref(topic));
+        let records = extents.values().map(|it| Some(it.end? - it.start?));
+        let records =
+            records.sum::<Option<i64>>().filter(|_| extents.len() == topic.partitions.len());
+        match records {
+            Some(0) => continue,
+            Some(records) => {
+                note(&format!(
+                    "Topic {} has up to {}.",
+                    topic.name,
+                    count(records, "record", "records")
+                ));
+            }
+            None => note(&format!("Topic {} may have records.", topic.name)),
         }
+        topics::schema_loss(&topic.name).into_iter().for_each(note);
+        filled.push(topic.name.as_str());
     }
-    Ok(())
-}
-
-/// What the cluster loses with one of the brokers' own topics.
-fn loss(topic: &str) -> Option<&'static str> {
-    Some(match topic {
-        "__consumer_offsets" => {
-            "__consumer_offsets holds all groups and their committed offsets. Without it, consumers \
-             skip records or read them again."
-        }
-        "__transaction_state" => {
-            "__transaction_state holds the state of all transactions. Without it, open transactions \
-             cannot end, and consumers with read_committed wait for them."
-        }
-        "__share_group_state" => {
-            "__share_group_state holds the progress of all share groups. Without it, they skip \
-             records or deliver them again."
-        }
-        METADATA_TOPIC => {
-            "__remote_log_metadata lists the segments in the object store. Without it, the remote \
-             records of tiered topics cannot be read."
-        }
-        _ => return topics::schema_loss(topic),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use replication::names::{INTERNAL_TOPICS, SCHEMAS};
-
-    use super::*;
-
-    #[test]
-    fn each_of_the_brokers_own_topics_has_a_warning() {
-        for topic in INTERNAL_TOPICS.into_iter().chain([SCHEMAS, METADATA_TOPIC]) {
-            assert!(loss(topic).is_some_and(|it| it.starts_with(topic)), "{topic}");
-        }
-        assert_eq!(loss("__mine"), None);
+    if !filled.is_empty() {
+        note(&topics::way_back(cluster));
+        let noun = if filled.len() == 1 { "topic" } else { "topics" };
+        confirm(&format!("Delete {noun} {}?", filled.join(", ")), "the deletion")?;
     }
+    Ok(found.into_iter().map(|it| (it.name, it.id)).collect())
 }

@@ -1,6 +1,7 @@
 //! `odradek topic …`.
 
 mod delete;
+mod deleted;
 mod describe;
 
 use anyhow::{Result, bail};
@@ -43,7 +44,10 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
             };
             create(&mut cluster, &new, if_not_exists)
         }
-        TopicCommand::List { bootstrap, exclude_internal, json } => {
+        TopicCommand::List { bootstrap, deleted: true, json, .. } => {
+            deleted::list(&mut bootstrap.connect()?, json)
+        }
+        TopicCommand::List { bootstrap, exclude_internal, json, .. } => {
             list(&mut bootstrap.connect_briefly()?, exclude_internal, json)
         }
         TopicCommand::Describe { bootstrap, topics, table, json } => {
@@ -58,6 +62,8 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
         TopicCommand::Delete { bootstrap, topics, if_exists, yes } => {
             delete::run(&mut bootstrap.connect()?, &topics, if_exists, yes)
         }
+        TopicCommand::Undelete(args) => super::tier::undelete(&args),
+        TopicCommand::Purge(args) => super::tier::purge(&args),
     }
 }
 

@@ -149,11 +149,12 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
             ("partition_count", "Partitions", cell::len(found.partitions.len())),
             ("groups", "Groups that read it", readers(request, topic)),
         ];
+        let loss =
+            topics::schema_loss(topic).unwrap_or("All records of this topic will be deleted.");
         let danger = match is_internal(topic) {
-            true => "This topic is internal. Groups or transactions may lose their state for good.",
-            false => "All records of this topic will be deleted. This cannot be undone.",
+            true => "This topic is internal, so the cluster will reject its deletion.".to_owned(),
+            false => format!("{loss} {}", topics::way_back(&mut cluster)),
         };
-        let danger = topics::schema_loss(topic).unwrap_or(danger);
         let plan = Plan::new(command(request, "delete", topic, &[]), move || {
             topics::delete_exactly(&mut cluster, topic, id)?;
             settle(&mut cluster, |it| !it.find_without_hint(topic).is_ok_and(|it| it.id == id));

@@ -62,7 +62,7 @@ impl Outcome {
         self.unreplayed().insert(name.to_owned());
     }
 
-    fn has_unreplayed(&self, (topic, partition): (Uuid, i32)) -> bool {
+    pub(crate) fn has_unreplayed(&self, (topic, partition): (Uuid, i32)) -> bool {
         let names = self.unreplayed();
         !names.is_empty() && names.contains(&file_name(topic, partition))
     }

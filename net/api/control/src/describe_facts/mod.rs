@@ -306,7 +306,9 @@ async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
             id,
             is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&id)),
             total_bytes: space.map_or(-1, |space| number(space.total_bytes)),
-            free_bytes: space.map_or(-1, |space| number(space.free_bytes)),
+            // Deleted topics give way to any write.
+            free_bytes: space
+                .map_or(-1, |it| number((it.free_bytes + dir.kept.bytes()).min(it.total_bytes))),
             ..DirFacts::default()
         }
     });

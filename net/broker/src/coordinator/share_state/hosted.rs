@@ -52,7 +52,10 @@ fn replay(host: &Host<Shard>, batch: &BatchView<'_>, codecs: &mut Codecs) -> Res
 /// Writes every share partition as a snapshot, and deletes the records before these snapshots.
 async fn prune(host: &Host<Shard>) -> Result<(), String> {
     let Some(core) = host.outside.upgrade() else { return Ok(()) };
-    let exists = |topic| core.with_image(|image| image.topics().get(TopicId(topic)).is_some());
+    let exists = |topic| {
+        core.with_image(|image| image.topics().get(TopicId(topic)).is_some())
+            || crate::coordinator::kept::keeps_share_state(&core, topic)
+    };
     if !host.with(|shard, _| shard.needs_pruning(exists)) {
         return Ok(());
     }

@@ -100,7 +100,9 @@ impl Serve<CoordinatorCore> for ShareStateCall {
             let operations = parts.into_iter().map(async |(shard, of, operation)| {
                 let no_host = |error| Failure::from_error(&error);
                 let host = core.share_states.hosts.serving(shard).map_err(no_host)?;
-                if !route::exists(core, of) {
+                let is_read = matches!(operation, coordinator::share_state::Operation::Summary);
+                let is_kept = || is_read && super::kept::keeps_share_state(core, of.topic);
+                if !route::exists(core, of) && !is_kept() {
                     return Err(Failure::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
                 }
                 let key = Key { group: group.clone(), of };

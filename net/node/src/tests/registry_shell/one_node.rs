@@ -113,14 +113,39 @@ fn a_topic_of_another_shape_is_one_incident_until_it_is_replaced() {
     }
 }
 
+/// No client can delete the topic of a running registry, but the controller does so for a mirror. This lets it, each
+/// time that a client has created a topic `sign`.
+fn delete_on_a_sign(node: &mut Whole) {
+    node.probe(async |core| {
+        let ids = || ["sign", "_schemas"].map(|it| Some(core.image().topics().named(it)?.id));
+        while ids().contains(&None) {
+            core.rt.sleep(Duration::from_millis(10)).await;
+        }
+        let gone = ids().into_iter().flatten().collect();
+        let active = core.controller.active.get().expect("it is a controller");
+        active.propose(move |it, _| it.remove_topics(&gone, 0)).await.expect("it is active");
+    });
+}
+
+async fn give_sign(rt: &engine::rt::Rt, client: &mut Client) {
+    assert_eq!(
+        crate::tests::undelete::delete(client, "_schemas").await,
+        ErrorCode::POLICY_VIOLATION
+    );
+    assert_eq!(client.create("sign", 1, &[]).await, ErrorCode::NONE);
+    rt.sleep(Duration::from_millis(100)).await;
+}
+
 #[test]
 fn a_recreated_topic_replaces_the_table_but_repeats_no_id() {
-    let mut node = Whole::start(4, 2, &[REGISTRY]);
+    let mut node = Whole::new(4, 2, &[REGISTRY]);
+    delete_on_a_sign(&mut node);
+    node.boot();
     let registry = node.handle().registry;
     node.run(|rt, addr| async move {
         assert_eq!(register(&registry, "a").await, Ok(1));
         let (client, removals) = (&mut Client::connect(&rt, addr).await, registry.removals());
-        delete_topic(client).await;
+        give_sign(&rt, client).await;
         create_named(client, "_schemas", &[1], COMPACT).await;
         assert_eq!(call(&registry, "GET /subjects", "").await.body, "[]");
         assert_eq!(by_id(&registry, 1).await.status, 404);
@@ -130,11 +155,12 @@ fn a_recreated_topic_replaces_the_table_but_repeats_no_id() {
         assert_eq!(fetch(client, "_schemas", 0, 0, 0).await.1, 1);
     });
     assert!(node.stop().iter().all(Result::is_ok));
+    delete_on_a_sign(&mut node);
     node.boot();
     let registry = node.handle().registry;
     node.run(|rt, addr| async move {
         assert_eq!(register(&registry, "b").await, Ok(2));
-        delete_topic(&mut Client::connect(&rt, addr).await).await;
+        give_sign(&rt, &mut Client::connect(&rt, addr).await).await;
         until_status(&rt, &registry, 2, 404).await;
         assert_eq!(register(&registry, "c").await, Ok(3));
         assert_eq!(by_id(&registry, 3).await.status, 200);

@@ -76,3 +76,35 @@ fn a_fetch_that_waits_for_its_minimum_of_bytes_skips_deleted_records() {
         assert_eq!((held, starts), (vec![], vec![vec![2]]));
     });
 }
+
+#[test]
+fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
+    use wire::msg::alter_share_group_offsets::{
+        AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+        AlterShareGroupOffsetsRequestTopic,
+    };
+    use wire::msg::manage_tier::action;
+
+    use crate::tests::{tier, undelete};
+
+    let node = queue(2, 1, &[], &[]);
+    run(&node, async |site| {
+        site.start_coordinator().await;
+        site.produce(0, 1, 5).await;
+        let start = AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 3 };
+        let topic =
+            AlterShareGroupOffsetsRequestTopic { topic_name: "t", partitions: vec![start].into() };
+        let request = AlterShareGroupOffsetsRequest { group_id: "g", topics: vec![topic].into() };
+        let client = &mut site.client().await;
+        client.call(ApiKey::AlterShareGroupOffsets, 0, &request, |_| ()).await;
+        assert_eq!(site.starts(vec![first_partition()]).await, [[3]]);
+        assert!(undelete::delete(client, "t").await.is_ok());
+        // The coordinator prunes its log meanwhile.
+        site.rt.sleep(310 * SECOND).await;
+    });
+    assert_eq!(
+        undelete::trouble(&tier::manage(&node, undelete::request(action::UNDELETE, "t"))),
+        ""
+    );
+    assert_eq!(run(&node, async |site| site.starts(vec![first_partition()]).await), [[3]]);
+}

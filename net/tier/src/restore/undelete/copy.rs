@@ -21,17 +21,18 @@ use crate::folder::failed;
 use crate::manage::Job;
 use crate::metadata_log;
 use crate::restore::apply::persist;
-use crate::restore::plan::Topic;
 
-/// Copies the segments of `topic` that have no finished copy yet. `old` is the name that it had.
+/// Copies those `originals`, each with its partition, that have no finished copy yet. `old` is the name that their topic
+/// had.
 pub(super) async fn run(
     job: Job<'_>,
     undelete: &Undelete,
     old: &str,
-    topic: &Topic,
+    originals: &[(i32, RemoteSegment)],
     ledgers: &mut Ledgers,
 ) -> Result<(), String> {
-    let (copier, segments) = (Copier { job, undelete, old }, uncopied(undelete, topic, ledgers));
+    let (copier, segments) =
+        (Copier { job, undelete, old }, uncopied(undelete, originals, ledgers));
     let total = segments.len();
     let copies = stream::iter(segments).enumerate().map(|(nth, (partition, segment))| {
         job.report.progress(format!("copying the segments: {nth} of {total}"));
@@ -41,7 +42,7 @@ pub(super) async fn run(
     job.report.count("copied_segments", total);
     // The replicas will trust only the records.
     super::read_records(job, ledgers).await?;
-    match uncopied(undelete, topic, ledgers).len() {
+    match uncopied(undelete, originals, ledgers).len() {
         0 => Ok(()),
         count => {
             let copies = words::count(count, "copied segment was", "copied segments were");
@@ -52,19 +53,15 @@ pub(super) async fn run(
 
 fn uncopied<'a>(
     undelete: &Undelete,
-    topic: &'a Topic,
+    originals: &'a [(i32, RemoteSegment)],
     ledgers: &Ledgers,
 ) -> Vec<(i32, &'a RemoteSegment)> {
-    let mut segments = Vec::new();
-    for (&partition, log) in &topic.logs {
-        let catalog = ledgers.catalog(undelete.copy, partition);
-        let lacks_copy = |old: &&RemoteSegment| {
-            let mut copies = catalog.into_iter().flat_map(|it| it.holding(old.end));
-            !copies.any(|it| (it.start, it.end, &it.epochs) == (old.start, old.end, &old.epochs))
-        };
-        segments.extend(log.segments.iter().filter(lacks_copy).map(|it| (partition, it)));
-    }
-    segments
+    let lacks_copy = |(partition, old): &&(i32, RemoteSegment)| {
+        let catalog = ledgers.catalog(undelete.copy, *partition);
+        let mut copies = catalog.into_iter().flat_map(|it| it.holding(old.end));
+        !copies.any(|it| (it.start, it.end, &it.epochs) == (old.start, old.end, &old.epochs))
+    };
+    originals.iter().filter(lacks_copy).map(|(partition, old)| (*partition, old)).collect()
 }
 
 #[derive(Clone, Copy)]

@@ -1,20 +1,25 @@
-//! `odradek tier undelete`: copies the remote segments of a deleted topic into a new one, while the cluster works.
+//! `odradek topic undelete`: brings a deleted topic back as a new one, while the cluster works.
 //!
 //! ```text
 //! choose ─ plan ─┬─ a dry run ends here
-//!                └─ begin: no sweeper deletes ─ copy ─ create the topic ─ aborts ─ end
+//!                └─ begin: nothing expires ─ copy the remote segments ─ create the topic ─ aborts ─ end
 //! ```
 //!
-//! The topic gets a new id, because a broker that was down may still have a replica with the old one, and the
-//! decision to delete that id stands. The keys of objects contain the id, so they are copied.
+//! The topic [inherits the replicas](from_disks) that the brokers have kept. If they have none, as after a loss of the
+//! metadata, a tiered topic comes back from the store alone.
+//!
+//! The topic gets a new id, because a broker that was down may still have a replica with the old one, and clients
+//! have seen that id deleted. The keys of objects contain the id, so they are copied.
 
 mod copy;
+mod from_disks;
 mod readers;
+mod shares;
 
 use engine::ids::{PartitionId, TopicId};
 use engine::log::RemoteStart;
 use engine::tier::names::ObjectKind;
-use engine::tier::record::SegmentState;
+use engine::tier::record::{RemoteSegment, SegmentState};
 use lean::SortedSet;
 use net_core::calls::Failure;
 use operations::words;
@@ -39,12 +44,20 @@ use crate::check::Ledgers;
 use crate::folder::{self, Folder};
 use crate::inventory::{Inventory, claims};
 use crate::kept::Fate;
-use crate::manage::Job;
-use crate::metadata_log;
+use crate::manage::{Job, Task};
+use crate::{deleted, metadata_log};
 
-pub(crate) async fn undelete(job: Job<'_>) -> Result<String, String> {
+pub(crate) async fn undelete(task: Task<'_>) -> Result<String, String> {
+    let old = task.request.topic.as_deref().ok_or("the request names no topic")?;
+    let image = deleted::current_image(task).await?;
+    match from_disks::choose(task, &image, old)? {
+        Some(deleted) => from_disks::run(task, &image, &deleted).await,
+        None => from_store(task.with_store().map_err(|_| deleted::not_kept(old))?, old).await,
+    }
+}
+
+async fn from_store(job: Job<'_>, old: &str) -> Result<String, String> {
     let Job { core, request, report, .. } = job;
-    let old = request.topic.as_deref().ok_or("the request names no topic")?;
     // The fence needs the metadata topic, which may be lost too.
     if metadata_log::topic_id(core).is_some() {
         core.check_fence().await?;
@@ -54,16 +67,14 @@ pub(crate) async fn undelete(job: Job<'_>) -> Result<String, String> {
     // The image is taken after the records, so that it has every topic that they name and that still exists.
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let source = choose(job, &ledgers, &image, old).await?;
-    let undelete = destination(job, &image, source, request.new_name.as_deref().unwrap_or(old))?;
+    let undelete = destination(job.into(), &image, source, old)?;
     readers::check(core, old, &undelete.name)?;
     let mut topic = plan(job, &ledgers, old, source).await?;
     (topic.new.name, topic.new.topic_id) = (undelete.name.clone(), undelete.copy.0);
     super::describe(&topic, report);
-    let step = |phase| undelete.step(phase, topic.new.clone());
     let is_created = image.topics().get(undelete.copy).is_some();
     if !is_created {
-        let validated = validate(job, step(phase::UNDELETE_BEGUN)).await;
-        validated.map_err(|why| explain_older_controller(&why))?;
+        check_with_controller(job.into(), &undelete, &topic.new).await?;
     }
     let (name, segments) = (&undelete.name, report.count("segments", 0));
     let segments = words::count(segments as usize, "segment", "segments");
@@ -73,29 +84,81 @@ pub(crate) async fn undelete(job: Job<'_>) -> Result<String, String> {
     }
     let steps = async {
         if !is_created {
-            let first = PartitionKey { topic: undelete.copy, partition: PartitionId(0) };
-            metadata_log::partition_for(core, first).await?;
-            core.check_fence().await?;
-            commit(job, step(phase::UNDELETE_BEGUN)).await?;
-            until_published(job, |it| Undelete::of(it, undelete.copy).is_some()).await?;
-            copy::run(job, &undelete, old, &topic, &mut ledgers).await?;
-            // The copy may have taken hours.
-            readers::check(core, old, name)?;
-            commit(job, step(phase::UNDELETE_CREATED)).await?;
+            let logs = topic.logs.iter();
+            let all = logs.flat_map(|(at, log)| log.segments.iter().map(|it| (*at, it.clone())));
+            begin(job.into(), &undelete, &topic.new, old, (&all.collect::<Vec<_>>(), &mut ledgers))
+                .await?;
         }
-        until_published(job, |it| it.topics().get(undelete.copy).is_some()).await?;
+        create(job.into(), &undelete, &topic.new, old).await?;
         job.report.progress("aborting open transactions");
         for partition in topic.logs.keys() {
             abort_old_transactions(job, &topic.new, *partition).await?;
         }
-        end(job, &undelete).await
+        end(job.into(), &undelete).await
     };
-    let outcome = steps.await;
-    core.is_sweep_due.set(true);
-    outcome.map_err(|why| format!("the undelete is not finished, so repeat it: {why}"))?;
-    report.log();
-    logging::info!("brought back {what}");
+    conclude(job.into(), steps.await, &what)?;
     Ok(format!("Brought back {what}. Records that were not uploaded before the deletion are lost."))
+}
+
+async fn check_with_controller(
+    task: Task<'_>,
+    undelete: &Undelete,
+    new: &RestoredTopic,
+) -> Result<(), String> {
+    let validated = validate(task, undelete.step(phase::UNDELETE_BEGUN, new.clone())).await;
+    validated.map_err(|why| explain_older_controller(&why))
+}
+
+/// Keeps the deleted topic from expiring, and copies its remote segments.
+async fn begin(
+    task: Task<'_>,
+    undelete: &Undelete,
+    new: &RestoredTopic,
+    old: &str,
+    (segments, ledgers): (&[(i32, RemoteSegment)], &mut Ledgers),
+) -> Result<(), String> {
+    if !segments.is_empty() {
+        let first = PartitionKey { topic: undelete.copy, partition: PartitionId(0) };
+        metadata_log::partition_for(task.core, first).await?;
+        task.core.check_fence().await?;
+    }
+    commit(task, undelete.step(phase::UNDELETE_BEGUN, new.clone())).await?;
+    until_published(task, |it| Undelete::of(it, undelete.copy).is_some()).await?;
+    match segments.is_empty() {
+        true => Ok(()),
+        false => copy::run(task.with_store()?, undelete, old, segments, ledgers).await,
+    }
+}
+
+/// Creates the topic, unless an earlier attempt has.
+async fn create(
+    task: Task<'_>,
+    undelete: &Undelete,
+    new: &RestoredTopic,
+    old: &str,
+) -> Result<(), String> {
+    let exists = |image: &Image| image.topics().get(undelete.copy).is_some();
+    if !exists(&deleted::current_image(task).await?) {
+        // The copy may have taken hours.
+        readers::check(task.core, old, &undelete.name)?;
+        commit(task, undelete.step(phase::UNDELETE_CREATED, new.clone())).await?;
+    }
+    until_published(task, exists).await
+}
+
+fn conclude(task: Task<'_>, outcome: Result<(), String>, what: &str) -> Result<(), String> {
+    task.core.is_sweep_due.set(true);
+    outcome.map_err(|why| format!("the undelete is not finished, so repeat it: {why}"))?;
+    task.report.log();
+    logging::info!("brought back {what}");
+    Ok(())
+}
+
+/// Records that a topic is purged. Each broker then removes its replicas, also one that is down now.
+pub(crate) async fn purge_replicas(task: Task<'_>, topic: TopicId) -> Result<(), String> {
+    let step = Undelete { source: topic, copy: topic, name: String::new() };
+    let committed = commit(task, step.step(phase::PURGED, RestoredTopic::default())).await;
+    committed.map_err(|why| explain_older_controller(&why))
 }
 
 /// Rewords the message with which a controller of an older release rejects a step that it does not know.
@@ -106,16 +169,14 @@ fn explain_older_controller(why: &str) -> String {
 
 /// Before a purge of `topic`: ends the undelete that needs its segments, which then creates no topic.
 pub(crate) async fn abandon_undelete(
-    job: Job<'_>,
+    job: Task<'_>,
     image: &Image,
     topic: TopicId,
 ) -> Result<(), String> {
     let undelete = Undelete::of(image, topic).filter(|_| !job.request.is_dry_run);
     let Some(undelete) = undelete else { return Ok(()) };
     let check = |image: &Image| match image.topics().get(undelete.copy) {
-        Some(it) => {
-            Err(format!("`odradek tier undelete` has created topic {}; finish it first", it.name))
-        }
+        Some(it) => Err(format!("an undelete has created topic {}; finish it first", it.name)),
         None => Ok(()),
     };
     check(image)?;
@@ -128,7 +189,7 @@ async fn read_records(job: Job<'_>, ledgers: &mut Ledgers) -> Result<(), String>
     read.await.map_err(|failure| failure.to_string())
 }
 
-async fn end(job: Job<'_>, undelete: &Undelete) -> Result<(), String> {
+async fn end(job: Task<'_>, undelete: &Undelete) -> Result<(), String> {
     commit(job, undelete.step(phase::UNDELETE_ENDED, RestoredTopic::default())).await?;
     until_published(job, |it| Undelete::of(it, undelete.copy).is_none()).await
 }
@@ -190,7 +251,7 @@ async fn choose(
         }
         [id] => Ok(id),
         [] => Err(format!(
-            "no deleted topic {name}{} has remote segments; `odradek tier status` lists those that have, \
+            "no deleted topic {name}{} is kept; `odradek topic list --deleted` shows those that are, \
              and `odradek tier check` gives the --id of those that only the store has",
             if wanted.is_empty() { "" } else { " with that id" }
         )),
@@ -202,13 +263,14 @@ async fn choose(
     }
 }
 
-/// The unfinished undelete of `source` if it has this `name`, or else a new one.
+/// The unfinished undelete of `source`, whose name was `old`, if it has the requested name, or else a new one.
 fn destination(
-    job: Job<'_>,
+    job: Task<'_>,
     image: &Image,
     source: TopicId,
-    name: &str,
+    old: &str,
 ) -> Result<Undelete, String> {
+    let name = job.request.new_name.as_deref().unwrap_or(old);
     match Undelete::of(image, source) {
         Some(begun) if begun.name == name => return Ok(begun),
         Some(Undelete { copy, name, .. }) if image.topics().get(copy).is_some() => {

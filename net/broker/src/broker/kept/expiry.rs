@@ -1,0 +1,144 @@
+//! Removes the kept replicas of a log directory: after a purge, at the end of the grace period, and when its disk runs
+//! short of space. The last needs no controller, because that may be waiting for the same space.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::log::dir::{KeptLog, LogDir};
+use engine::rt::Space;
+use replication::controller::kept::{Deleted, State, TOPICS_MAX, grace_end};
+
+use super::record_event;
+use crate::broker::BrokerCore;
+
+/// Why the replicas of a deleted topic go.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    GraceEnded,
+    Purged,
+    LackOfSpace(Space),
+}
+
+/// Starts a task for each log directory that has kept logs and none yet. Call it on core 0.
+pub(in crate::broker) fn watch(core: &Rc<BrokerCore>) {
+    for (index, dir) in core.dirs.iter().enumerate() {
+        if !dir.contents().kept.deletions().is_empty()
+            && core.kept.watched.borrow_mut().insert(index)
+        {
+            core.rt.spawn("kept replicas", run(Rc::clone(core), index)).detach();
+        }
+    }
+}
+
+async fn run(core: Rc<BrokerCore>, index: usize) {
+    let (dir, mut check_at) = (&core.dirs[index], core.rt.now());
+    let kept = &dir.contents().kept;
+    while !core.is_draining() && dir.failure().is_none() {
+        let pause = make_room(&core, dir).await;
+        // Before that, the core has no metadata.
+        if core.joined.get().is_some() && core.rt.now() >= check_at {
+            check_at = core.rt.now() + PAUSE_MAX;
+            remove_due(&core, dir).await;
+            if kept.deletions().is_empty() {
+                break;
+            }
+        }
+        core.rt.sleep(pause).await;
+    }
+    core.kept.watched.borrow_mut().remove(&index);
+}
+
+/// Removes the oldest deletions while the disk is short of space. Returns how long the rest of it lasts at least.
+async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
+    loop {
+        let Ok(space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
+        let spare = space.free_bytes.saturating_sub(reserve(space));
+        if spare > 0 && !space.lacks_inodes {
+            return Duration::from_millis(spare / FILL_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX);
+        }
+        let Some(oldest) = dir.contents().kept.deletions().into_iter().next() else {
+            return PAUSE_MAX;
+        };
+        if !remove(core, dir, &oldest, Cause::LackOfSpace(space)).await {
+            return PAUSE_MAX;
+        }
+    }
+}
+
+/// The free space that kept replicas must leave.
+fn reserve(space: Space) -> u64 {
+    (space.total_bytes / 10).min(RESERVE_MAX)
+}
+
+async fn remove_due(core: &BrokerCore, dir: &LogDir) {
+    let (kept, mut pace) = (&dir.contents().kept, core.rt.pace());
+    for first in kept.deletions() {
+        if let Some(cause) = cause_of(core, &first) {
+            remove(core, dir, &first, cause).await;
+        } else if first.bytes.is_none() {
+            for log in kept.of(first.topic_id, first.deleted_ms) {
+                dir.measure_kept(&log).await;
+            }
+        }
+        pace.visit(1).await;
+    }
+}
+
+fn cause_of(core: &BrokerCore, log: &KeptLog) -> Option<Cause> {
+    let (image, config, now_ms) = (core.image(), core.config(), core.expiry_ms());
+    let by_time = grace_end(&config, log.deleted_ms, now_ms).is_none().then_some(Cause::GraceEnded);
+    // Metadata that lacks the deletion may be behind, or recovered. The directory's name has the time too.
+    let deleted = Deleted::of(&image, log.topic_id).filter(|it| it.deleted_ms == log.deleted_ms);
+    let Some(deleted) = deleted else { return by_time };
+    match (deleted.state, deleted.heir(&image)) {
+        (State::Kept, _) => by_time.filter(|_| !deleted.is_kept(&image, &config, now_ms)),
+        // The log could not be moved yet, and may be the one that an election waits for.
+        (_, Some(heir)) => by_time.filter(|_| heir.partitions().all(|(_, it)| it.leader.is_some())),
+        (_, None) => Some(Cause::Purged),
+    }
+}
+
+/// Removes the logs of the same deletion as `first`. Returns whether all are gone.
+async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) -> bool {
+    let is_urgent = matches!(cause, Cause::LackOfSpace(_));
+    for log in dir.contents().kept.of(first.topic_id, first.deleted_ms) {
+        if let Err(error) = dir.remove_kept(&log, is_urgent).await {
+            if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
+                logging::warn!(
+                    suppressed,
+                    "failed to remove a replica of a deleted topic, will retry: {error}"
+                );
+            }
+            return false;
+        }
+    }
+    let name = Deleted::of(&core.image(), first.topic_id).map(|it| it.name);
+    let topic = name.as_deref().unwrap_or(first.topic());
+    let why = match cause {
+        Cause::GraceEnded => "its grace period has ended".to_owned(),
+        Cause::Purged => {
+            format!("it was purged, or newer deletions need its place among the {TOPICS_MAX}")
+        }
+        Cause::LackOfSpace(space) if space.lacks_inodes => "the disk lacks inodes".to_owned(),
+        Cause::LackOfSpace(space) => format!(
+            "the disk has {} bytes free, and deleted topics must leave {}",
+            space.free_bytes,
+            reserve(space)
+        ),
+    };
+    let (broker, path) = (core.node.id, dir.path().display());
+    let text = format!("broker {broker} has removed the deleted topic {topic} from {path}: {why}");
+    match is_urgent {
+        true => logging::warn!("{text}"),
+        false => logging::info!("{text}"),
+    }
+    record_event(core, topic, is_urgent, text);
+    true
+}
+
+/// Several seconds of the fastest drives' writes, which leaves time for a removal.
+const RESERVE_MAX: u64 = 16 << 30;
+/// The free space is checked often enough for a disk that fills this fast.
+const FILL_BYTES_PER_MS: u64 = 8 << 20;
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,62 @@
+//! What the coordinators keep of deleted topics that can still come back.
+//!
+//! Groups' offsets move by themselves. The state of share partitions stays under the old topic id, from where the
+//! undelete reads the start offsets.
+
+use std::rc::Rc;
+
+use coordinator::group::TopicFate;
+use engine::ids::TopicId;
+use net_core::core::Core;
+use replication::controller::kept::{self, Deleted};
+use replication::controller::restore::Undelete;
+use wire::primitives::Uuid;
+
+use super::Host;
+
+pub(super) fn fate_of(core: &Core, id: Uuid) -> TopicFate {
+    let image = core.image();
+    let Some(deleted) = Deleted::of(&image, TopicId(id)) else { return TopicFate::Gone };
+    match deleted.heir(&image) {
+        Some(heir) => TopicFate::Undeleted(heir.name.clone(), heir.id.0),
+        None if deleted.is_kept(&image, &core.config(), core.expiry_ms()) => TopicFate::Kept,
+        None => TopicFate::Gone,
+    }
+}
+
+pub(super) fn keeps_share_state(core: &Core, id: Uuid) -> bool {
+    fate_of(core, id) == TopicFate::Kept || Undelete::of(&core.image(), TopicId(id)).is_some()
+}
+
+/// Moves or deletes the offsets of all deleted topics in the groups of a host.
+pub(super) async fn follow_fates(host: &Host) {
+    let Some(core) = host.outside.core.upgrade() else { return };
+    // At a start, a host may load before its core has any metadata.
+    if core.image().topics().is_empty() {
+        return;
+    }
+    let fate_of = |id| fate_of(&core, id);
+    host.walk(&mut host.rt.pace(), &mut |shard, _, group| shard.follow_fates(group, &fate_of))
+        .await;
+}
+
+/// No host may have served the groups when a topic was deleted or undeleted.
+pub(super) fn follow_after_load(host: &Rc<Host>) {
+    let (Some(core), own) = (host.outside.core.upgrade(), Rc::clone(host)) else { return };
+    let has_metadata = |core: &Core| !core.image().topics().is_empty();
+    if has_metadata(&core) && !kept::has_any(&core.image())
+        || host.with(|it, _| it.group_after(None).is_none())
+    {
+        return;
+    }
+    let following = async move {
+        while !has_metadata(&core) && !own.is_gone() {
+            core.rt.sleep(METADATA_POLL).await;
+        }
+        follow_fates(&own).await;
+    };
+    host.rt.spawn("offsets of deleted topics", following).detach();
+}
+
+/// No client is served before the metadata has arrived and the broker is unfenced.
+const METADATA_POLL: std::time::Duration = std::time::Duration::from_millis(10);

@@ -1,0 +1,265 @@
+//! A deleted topic comes back on a single node. [`super::data_loss`] has the tests with replicas.
+
+use std::path::Path;
+
+use engine::rt::sim::Crash;
+use wire::api_key::ApiKey;
+use wire::cursor::Cursor;
+use wire::error_code::ErrorCode;
+use wire::msg::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
+use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
+
+use super::groups::{commit_all, find_coordinator};
+use super::replicas::delete_before;
+use super::tier::{self, manage, wait, with_client};
+use super::{fetch, produce, transactions};
+use crate::testing::{Client, Lines, Whole};
+
+pub(super) async fn delete(client: &mut Client, topic: &str) -> ErrorCode {
+    let topic_names = vec![topic].into();
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() };
+    let read = |cur: &mut Cursor<'_>| {
+        let response = DeleteTopicsResponse::decode(cur, 5).expect("valid");
+        ErrorCode(response.responses.first().expect("one topic").error_code)
+    };
+    client.call(ApiKey::DeleteTopics, 5, &request, read).await.expect("a response")
+}
+
+pub(super) fn request(action: i8, topic: &str) -> ManageTierRequest {
+    ManageTierRequest { action, topic: Some(topic.to_owned()), ..Default::default() }
+}
+
+/// The error and the problems of a job; empty if it has none.
+pub(super) fn trouble(report: &ManageTierResponse) -> String {
+    let problems = report.findings.iter().filter(|it| it.is_problem).map(|it| &*it.message);
+    report.error_message.as_deref().into_iter().chain(problems).collect()
+}
+
+fn undelete(node: &Whole, topic: &str, new_name: Option<&str>) -> String {
+    let new_name = new_name.map(str::to_owned);
+    trouble(&manage(node, ManageTierRequest { new_name, ..request(action::UNDELETE, topic) }))
+}
+
+fn delete_now(node: &Whole, topic: &'static str) {
+    assert_eq!(with_client(node, async move |it| delete(it, topic).await), ErrorCode::NONE);
+}
+
+fn listed(node: &Whole) -> Vec<(String, bool)> {
+    let deleted = manage(node, request(action::LIST_DELETED, "")).deleted;
+    deleted.into_iter().map(|it| (it.name, it.obstacle.is_empty())).collect()
+}
+
+fn kept_dirs(node: &Whole) -> Vec<String> {
+    let entries = node.on_node(|rt| async move { rt.list_dir(Path::new("/data")).await });
+    let names = entries.expect("it exists").into_iter().filter_map(|it| it.name.into_string().ok());
+    names.filter(|it| it.ends_with("-delete")).collect()
+}
+
+/// All offsets of the group `g`, by topic.
+fn offsets(node: &Whole) -> Vec<(String, i64)> {
+    wait(node, 1);
+    with_client(node, async |client| {
+        let group = OffsetFetchRequestGroup { group_id: "g", topics: None, ..Default::default() };
+        let request = OffsetFetchRequest { groups: vec![group].into(), ..Default::default() };
+        let read = |cur: &mut Cursor<'_>| {
+            let response = OffsetFetchResponse::decode(cur, 8).expect("valid");
+            let group = response.groups.first().expect("one group");
+            assert_eq!(group.error_code, 0);
+            let topics = group.topics.iter();
+            topics
+                .filter_map(|it| {
+                    Some((it.name.to_owned(), it.partitions.first()?.committed_offset))
+                })
+                .collect()
+        };
+        client.call(ApiKey::OffsetFetch, 8, &request, read).await.expect("a response")
+    })
+}
+
+fn read(node: &Whole, topic: &'static str, from: i64) -> (ErrorCode, i64, Vec<u8>) {
+    with_client(node, async move |client| fetch(client, topic, 0, from, 0).await)
+}
+
+/// A node whose topic `t` has the records 1 to 3 in its first partition, of which the group `g` has read one.
+fn filled(settings: &[&str]) -> Whole {
+    let own = ["log.retention.ms=-1", "offsets.topic.num.partitions=1"];
+    let node = Whole::start(1, 2, &[&own, settings].concat());
+    with_client(&node, async |client| {
+        assert_eq!(client.create("t", 3, &[("max.message.bytes", "500")]).await, ErrorCode::NONE);
+        for value in ["a", "b", "c"] {
+            assert_eq!(produce(client, "t", 0, &[value]).await.0, ErrorCode::NONE);
+        }
+        assert_eq!(delete_before(client, 1, 1_000).await, ErrorCode::NONE);
+        find_coordinator(client, "g").await;
+    });
+    wait(&node, 1);
+    with_client(&node, async |client| {
+        commit_all(client, &[("g", 2)]).await;
+        assert_eq!(produce(client, "t", 0, &["only in the journal"]).await.0, ErrorCode::NONE);
+    });
+    node
+}
+
+#[test]
+fn a_topic_comes_back_with_its_records_configs_and_offsets_whenever_the_power_fails() {
+    for (before, after) in [(false, false), (true, false), (false, true)] {
+        let mut node = filled(&[]);
+        let records = read(&node, "t", 1);
+        delete_now(&node, "t");
+        // The deletion is acknowledged before the disk has followed it.
+        if before {
+            node.crash(Crash::PowerLoss);
+            node.boot();
+        }
+        assert_eq!(read(&node, "t", 1).0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        assert_eq!((offsets(&node), listed(&node)), (vec![], vec![("t".to_owned(), true)]));
+        assert_eq!(undelete(&node, "t", None), "");
+        if after {
+            node.crash(Crash::PowerLoss);
+            node.boot();
+        }
+        assert_eq!(read(&node, "t", 1), records);
+        assert_eq!(read(&node, "t", 0).0, ErrorCode::OFFSET_OUT_OF_RANGE);
+        assert_eq!(offsets(&node), [("t".to_owned(), 2)]);
+        let written = with_client(&node, async |client| {
+            [
+                produce(client, "t", 0, &["d"]).await,
+                produce(client, "t", 2, &[&"x".repeat(600)]).await,
+            ]
+        });
+        assert_eq!(written, [(ErrorCode::NONE, 4), (ErrorCode::MESSAGE_TOO_LARGE, -1)]);
+        assert_eq!((listed(&node), kept_dirs(&node)), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn a_topic_whose_name_is_taken_comes_back_beside_its_successor() {
+    let mut node = filled(&[]);
+    let records = read(&node, "t", 1);
+    delete_now(&node, "t");
+    with_client(&node, async |client| {
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        assert_eq!(produce(client, "t", 0, &["new"]).await, (ErrorCode::NONE, 0));
+        commit_all(client, &[("g", 1)]).await;
+    });
+    assert!(node.stop().iter().all(Result::is_ok));
+    node.boot();
+    assert!(undelete(&node, "t", None).contains("choose a free name"));
+    assert_eq!(undelete(&node, "t", Some("old")), "");
+    assert_eq!((read(&node, "old", 1), read(&node, "t", 0).1), (records, 1));
+    assert_eq!(offsets(&node), [("old".to_owned(), 2), ("t".to_owned(), 1)]);
+    assert!(undelete(&node, "t", Some("twice")).contains("no deleted topic t is kept"));
+}
+
+#[test]
+fn the_files_go_after_a_purge_and_at_the_end_of_the_grace_period() {
+    for is_purged in [true, false] {
+        let node = filled(&["odradek.tier.delete.grace.ms=10000"]);
+        delete_now(&node, "t");
+        wait(&node, 3);
+        assert_eq!(kept_dirs(&node).len(), 3);
+        if is_purged {
+            assert_eq!(trouble(&manage(&node, request(action::PURGE, "t"))), "");
+        }
+        wait(&node, if is_purged { 3 } else { 10 });
+        assert_eq!((listed(&node), kept_dirs(&node)), (vec![], vec![]));
+        assert!(undelete(&node, "t", None).contains("no deleted topic t is kept"));
+    }
+}
+
+#[test]
+fn the_oldest_deletion_gives_way_before_a_write_is_rejected() {
+    let lines = Lines::of("has removed the deleted topic");
+    let _capture = tracing::subscriber::set_default(lines.clone());
+    let node = Whole::start(1, 1, &["log.retention.ms=-1", "odradek.journal.bytes=0"]);
+    let fill = |topic: &'static str, megabytes| {
+        node.run(|rt, addr| async move {
+            let (mut client, value) = (Client::connect(&rt, addr).await, "x".repeat(1_000_000));
+            assert_eq!(client.create(topic, 1, &[]).await, ErrorCode::NONE);
+            for _ in 0..megabytes {
+                assert_eq!(produce(&mut client, topic, 0, &[&value]).await.0, ErrorCode::NONE);
+                rt.sleep(std::time::Duration::from_millis(100)).await;
+            }
+        });
+    };
+    for topic in ["older", "newer"] {
+        fill(topic, 8);
+        wait(&node, 2);
+        delete_now(&node, topic);
+    }
+    let space =
+        node.on_node(|rt| async move { rt.space(Path::new("/data")).await }).expect("known");
+    let used = space.total_bytes - space.free_bytes;
+    let total = (used + 2_000_000) / 9 * 10;
+    node.world.set_disk(node.node, Path::new("/data"), |it| it.total_bytes = total);
+    wait(&node, 2);
+    assert_eq!(lines.take(), [""; 0]);
+    fill("live", 3);
+    assert_eq!(listed(&node), [("older".to_owned(), false), ("newer".to_owned(), true)]);
+    assert!(undelete(&node, "older", None).contains("no broker that was in sync still has"));
+    assert!(matches!(&lines.take()[..], [only] if only.contains("topic older")));
+    // Together with both deleted topics, this would not fit.
+    fill("more", usize::try_from((total - used) / 1_000_000).expect("few"));
+}
+
+#[test]
+fn a_transaction_that_was_open_at_the_deletion_is_aborted_and_reported() {
+    let node = filled(&["transaction.state.log.num.partitions=1"]);
+    with_client(&node, async |client| {
+        let producer = transactions::init(client, "clerk").await;
+        assert_eq!(
+            transactions::write(client, 12, "clerk", producer, 0, &[0]).await,
+            [ErrorCode::NONE]
+        );
+    });
+    delete_now(&node, "t");
+    assert!(undelete(&node, "t", None).contains("from offset 4 on was open at the deletion"));
+    assert_eq!(with_client(&node, async |it| transactions::stable_from(it, 0, 1).await), (6, 6, 1));
+}
+
+#[test]
+fn a_copy_that_has_lost_its_end_does_not_come_back_silently() {
+    let node = filled(&[]);
+    delete_now(&node, "t");
+    wait(&node, 1);
+    let dir = kept_dirs(&node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
+    node.on_node(|rt| async move {
+        let path = Path::new("/data").join(dir).join("00000000000000000000.log");
+        let file = rt.open(&path, engine::rt::OpenMode::ReadWrite).await.expect("it exists");
+        file.truncate(2 * super::batch(&["a"]).len() as u64).await.expect("it works");
+    });
+    assert!(undelete(&node, "t", None).contains("had reached offset 4"));
+}
+
+#[test]
+fn a_tiered_topic_comes_back_with_its_remote_segments_and_its_local_tail() {
+    let node = tier::start(&[]);
+    tier::create(&node, "t", ("local.retention.bytes", "1"));
+    tier::fill(&node, "t", 3, 0);
+    let all = |topic| {
+        let at =
+            |offset| with_client(&node, async move |it| fetch(it, topic, 0, offset, 1_000).await);
+        [0, 1, 2].map(at)
+    };
+    let records = all("t");
+    assert!(records.iter().all(|it| it.2.len() > 20_000));
+    delete_now(&node, "t");
+    assert_eq!(undelete(&node, "t", Some("back")), "");
+    assert_eq!(trouble(&manage(&node, request(action::PURGE, "t"))), "");
+    assert_eq!((tier::logs(&node, "t").len(), tier::logs(&node, "back").len()), (0, 2));
+    assert!(all("back") == records);
+    tier::fill(&node, "back", 1, 0);
+    assert_eq!(tier::logs(&node, "back").len(), 3);
+}
+
+#[test]
+fn no_client_deletes_a_protected_topic_or_one_of_the_brokers() {
+    with_client(&filled(&[]), async |client| {
+        let protected = [("odradek.deletion.protection", "true")];
+        assert_eq!(client.create("p", 1, &protected).await, ErrorCode::NONE);
+        for topic in ["p", "__consumer_offsets"] {
+            assert_eq!(delete(client, topic).await, ErrorCode::POLICY_VIOLATION);
+        }
+    });
+}

@@ -1,0 +1,270 @@
+//! Undeletes a topic whose replicas the brokers have kept. The controller, the brokers and the coordinators do the
+//! work; this checks before that nothing is missing, and afterwards that all has come back.
+
+use config::TopicConfig;
+use engine::ids::TopicId;
+use engine::tier::record::{RemoteSegment, SegmentState};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use net_core::calls::Failure;
+use operations::words;
+use replication::controller::kept::{Deleted, DeletedPartition, State};
+use replication::controller::restore::Undelete;
+use replication::image::{ConfigMap, Image};
+use wire::msg::manage_tier::{ManageTierRequest, TierTopic, action};
+use wire::record::backup::{BackupTopic, RestoredConfig, RestoredTopic};
+
+use super::{
+    begin, check_with_controller, conclude, create, destination, end, read_records, readers, shares,
+};
+use crate::check::Ledgers;
+use crate::deleted::{self, Holders};
+use crate::manage::Task;
+use crate::restore::apply::{leader, persist};
+use crate::restore::plan::restored_configs;
+
+/// The kept topic that the request means. `None` leaves the request to the store.
+pub(super) fn choose(task: Task<'_>, image: &Image, name: &str) -> Result<Option<Deleted>, String> {
+    let request = task.request;
+    let mut named = deleted::kept(task, image);
+    named.retain(|it| {
+        it.name == name && (request.source.is_empty() || it.id.to_string() == request.source)
+    });
+    // An undelete from the store may have created its topic already.
+    named.retain(|it| {
+        it.state != State::Kept
+            || Undelete::of(image, it.id).is_none_or(|it| image.topics().get(it.copy).is_none())
+    });
+    let Some(deleted) = deleted::only_one(named, "choose with --id")? else { return Ok(None) };
+    let is_placed_anew = request.is_from_store || request.replication_factor != -1;
+    match TopicConfig::enables_tiering(&deleted.configs(image)) {
+        _ if !is_placed_anew => Ok(Some(deleted)),
+        true if deleted.state == State::Kept => Ok(None),
+        _ => Err(format!(
+            "topic {name} comes back on the brokers that have kept it, so leave out --from-store and \
+             --replication-factor; `odradek topic alter` can change its replicas afterwards"
+        )),
+    }
+}
+
+pub(super) async fn run(
+    task: Task<'_>,
+    image: &Image,
+    deleted: &Deleted,
+) -> Result<String, String> {
+    let (old, report) = (&deleted.name, task.report);
+    let undelete = destination(task, image, deleted.id, old)?;
+    readers::check(task.core, old, &undelete.name)?;
+    let layout = deleted.layout(image).ok_or_else(|| deleted::not_kept(old))?;
+    let configs = deleted.configs(image);
+    let is_tiered = TopicConfig::enables_tiering(&configs);
+    let (name, topic_id) = (undelete.name.clone(), undelete.copy.0);
+    let mut new = RestoredTopic { name, topic_id, ..RestoredTopic::default() };
+    let (mut holders, mut segments, mut ledgers) = <(Holders, Vec<_>, Ledgers)>::default();
+    let is_created = deleted.state != State::Kept;
+    if !is_created {
+        new.configs = new_configs(task, deleted, configs)?;
+        holders = complete_holders(task, image, deleted, &layout).await?;
+        if is_tiered {
+            read_records(task.with_store()?, &mut ledgers).await?;
+            segments = remote_segments(task, deleted, (&holders, &layout), &ledgers)?;
+        }
+        check_with_controller(task, &undelete, &new).await?;
+        describe(task, &new, deleted.id, (&holders, &layout), &segments);
+    }
+    let what = match *old == new.name {
+        true => format!("the deleted topic {old}"),
+        false => format!("the deleted topic {old} as topic {}", new.name),
+    };
+    if task.request.is_dry_run {
+        return Ok(format!("Would bring back {what}. Nothing was changed."));
+    }
+    let steps = async {
+        if !is_created {
+            begin(task, &undelete, &new, old, (&segments, &mut ledgers)).await?;
+            if !segments.is_empty() {
+                // A disk may have needed its space during the copy.
+                holders = complete_holders(task, image, deleted, &layout).await?;
+            }
+        }
+        create(task, &undelete, &new, old).await?;
+        let shares = shares::restore(task, deleted, undelete.copy).await;
+        report.progress("waiting for the leaders");
+        let finished = stream::iter((0..).zip(&layout)).map(|(index, partition)| {
+            let due =
+                holders.complete(deleted.id, index, partition).map(|it| it.committed_end).max();
+            finish_partition(task, &new, (index, partition), due.unwrap_or(0))
+        });
+        finished.buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
+        shares?;
+        end(task, &undelete).await
+    };
+    conclude(task, steps.await, &what)?;
+    Ok(match report.has_problems() {
+        true => format!("Brought back {what}, except for what is reported."),
+        false => format!(
+            "Brought back {what}, with its records, its configs and the offsets of its groups."
+        ),
+    })
+}
+
+/// The replicas of the topic, if they suffice for every partition.
+async fn complete_holders(
+    task: Task<'_>,
+    image: &Image,
+    deleted: &Deleted,
+    layout: &[DeletedPartition],
+) -> Result<Holders, String> {
+    task.report.progress("looking for the replicas");
+    let holders = Holders::of(task, image, Some(deleted.id)).await;
+    let Some(why) = holders.obstacle(task, image, deleted, layout) else { return Ok(holders) };
+    let otherwise = match TopicConfig::enables_tiering(&deleted.configs(image)) {
+        true => "; --from-store brings back the records that were uploaded",
+        false => "",
+    };
+    Err(format!("topic {} cannot come back whole: {why}{otherwise}", deleted.name))
+}
+
+/// The old configs, with unlimited retention if the request wants that.
+fn new_configs(
+    Task { core, request, report, .. }: Task<'_>,
+    deleted: &Deleted,
+    mut configs: ConfigMap,
+) -> Result<Vec<RestoredConfig>, String> {
+    let listed = |configs: ConfigMap| {
+        configs.into_iter().map(|(name, value)| RestoredConfig { name, value }).collect()
+    };
+    let old = TopicConfig::effective(&core.config(), &configs);
+    let retention_ms = old.retention_ms.unwrap_or(-1);
+    let retention_bytes =
+        old.retention_bytes.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
+    if !old.cleanup_policy.delete || (retention_ms, retention_bytes) == (-1, -1) {
+        return Ok(listed(configs));
+    }
+    if !request.keeps_everything {
+        let age_ms = core.rt.wall_ms().saturating_sub(deleted.deleted_ms);
+        if (0..age_ms).contains(&retention_ms) {
+            return Err(format!(
+                "topic {} has retention.ms={retention_ms} and was deleted {} ago, so its records would \
+                 expire at once; give --keep-everything",
+                deleted.name,
+                words::span(age_ms)
+            ));
+        }
+        return Ok(listed(configs));
+    }
+    let text = format!(
+        "the topic gets unlimited retention, so that its records do not expire at once; it had \
+         retention.ms={retention_ms} and retention.bytes={retention_bytes}"
+    );
+    report.note("unlimited_retention", text);
+    if old.remote_storage_enable {
+        let configs = listed(configs);
+        let old = BackupTopic { configs, retention_ms, retention_bytes, ..BackupTopic::default() };
+        return Ok(listed(restored_configs(&old, &core.config(), true)));
+    }
+    configs
+        .extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
+    Ok(listed(configs))
+}
+
+/// The finished segments of a tiered topic, with their partitions. They must reach to where the replicas begin.
+fn remote_segments(
+    task: Task<'_>,
+    deleted: &Deleted,
+    (holders, layout): (&Holders, &[DeletedPartition]),
+    ledgers: &Ledgers,
+) -> Result<Vec<(i32, RemoteSegment)>, String> {
+    let mut segments = Vec::new();
+    for (index, partition) in (0..).zip(layout) {
+        let all = ledgers.catalog(deleted.id, index).into_iter().flat_map(|it| it.iter());
+        let mut finished: Vec<_> =
+            all.filter(|it| it.state == SegmentState::CopyFinished).collect();
+        lean::Sort::cold_sort_by_key(&mut finished[..], |it| it.start);
+        let replicas = || holders.complete(deleted.id, index, partition);
+        let start = replicas().map(|it| it.log_start).max().unwrap_or(0);
+        let reach =
+            |at: i64, it: &RemoteSegment| if it.start <= at { at.max(it.end + 1) } else { at };
+        let gap = finished.iter().fold(start, reach);
+        if replicas().any(|it| it.local_start > gap) {
+            let text = format!("{}-{index} lacks the remote segment at offset {gap}", deleted.name);
+            if !task.request.keeps_gaps {
+                return Err(format!(
+                    "{text}; --keep-gaps brings back the rest, and consumers stop there"
+                ));
+            }
+            task.report.problem("gap", text);
+        }
+        let original = |it: &RemoteSegment| RemoteSegment {
+            state: SegmentState::CopyStarted,
+            upload: None,
+            ..it.clone()
+        };
+        segments.extend(finished.iter().map(|it| (index, original(it))));
+    }
+    Ok(segments)
+}
+
+fn describe(
+    task: Task<'_>,
+    new: &RestoredTopic,
+    source: TopicId,
+    (holders, layout): (&Holders, &[DeletedPartition]),
+    segments: &[(i32, RemoteSegment)],
+) {
+    let mut topic = TierTopic {
+        name: new.name.clone(),
+        partitions: i32::try_from(layout.len()).unwrap_or(i32::MAX),
+        replication_factor: layout
+            .first()
+            .and_then(|it| it.replicas.len().try_into().ok())
+            .unwrap_or(-1),
+        segments: task.report.count("segments", segments.len()),
+        bytes: segments.iter().map(|(_, it)| i64::from(it.size)).sum(),
+        offsets: 0,
+    };
+    for (index, partition) in (0..).zip(layout) {
+        if let Some(it) =
+            holders.complete(source, index, partition).max_by_key(|it| it.committed_end)
+        {
+            topic.bytes += it.bytes;
+            topic.offsets += (it.committed_end - it.log_start).max(0);
+        }
+    }
+    task.report.topic(topic);
+}
+
+/// Waits for a partition's leader, checks that its log reaches the offset `due`, and ends its old transactions.
+async fn finish_partition(
+    task: Task<'_>,
+    new: &RestoredTopic,
+    (index, old): (i32, &DeletedPartition),
+    due: i64,
+) -> Result<(), String> {
+    let request = ManageTierRequest {
+        action: action::SETTLE_UNDELETED,
+        source: new.topic_id.to_string(),
+        partition: index,
+        leader_epoch: old.leader_epoch.0,
+        ..ManageTierRequest::default()
+    };
+    let settled = persist(task, async || {
+        let leader = leader(task, TopicId(new.topic_id), index)?;
+        let response = deleted::call_part(task.core, leader, &request).await?;
+        response.findings.into_iter().for_each(|it| task.report.problem(&it.kind, it.message));
+        Failure::check(response.error_code)?;
+        Ok(response.counts.iter().find(|it| it.name == "end").map_or(0, |it| it.value))
+    });
+    let name = format!("{}-{index}", new.name);
+    let end = settled.await.map_err(|why| {
+        format!("{name} does not serve yet, and `odradek status` says why: {why}")
+    })?;
+    if end < due {
+        let text = format!(
+            "{name} had reached offset {due}, but its replicas have lost the records from {end} on"
+        );
+        task.report.problem("lost_tail", text);
+    }
+    Ok(())
+}
+
+const PARTITIONS_AT_ONCE: usize = 16;
