@@ -83,7 +83,7 @@ impl Run {
         Some(machine)
     }
 
-    fn stop_one(&mut self) -> Option<()> {
+    pub(super) fn stop_one(&mut self) -> Option<()> {
         self.end_somehow().map(drop)
     }
 
@@ -93,7 +93,7 @@ impl Run {
         Some(())
     }
 
-    fn restart_one(&mut self) -> Option<()> {
+    pub(super) fn restart_one(&mut self) -> Option<()> {
         let machine = self.end_somehow()?;
         let down = *self.rng.pick(&[Duration::ZERO, SESSION / 4, 2 * SESSION]);
         self.work(down);
@@ -101,7 +101,7 @@ impl Run {
         Some(())
     }
 
-    fn lose_power(&mut self) -> Option<()> {
+    pub(super) fn lose_power(&mut self) -> Option<()> {
         self.members_that(|_, node| node.is_begun()).first()?;
         self.cut_power();
         Some(())
@@ -123,7 +123,7 @@ impl Run {
     }
 
     /// Only the client still reaches the node.
-    fn isolate(&mut self) -> Option<()> {
+    pub(super) fn isolate(&mut self) -> Option<()> {
         let machine = self.draw(&self.members())?;
         self.say(|| format!("machine {} is cut off from the others", machine + 1));
         for other in (0..self.machines.len()).filter(|it| *it != machine) {

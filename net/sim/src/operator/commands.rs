@@ -71,7 +71,7 @@ impl Run {
         succeeded(topic.error_code).map(|()| topic.topic_id)
     }
 
-    pub(super) fn delete(&mut self, name: &str) {
+    pub(super) fn delete(&mut self, name: &str) -> bool {
         // Even a request that fails may take effect.
         self.history.operator.topics.remove(name);
         self.episode.known_topics.remove(name);
@@ -83,7 +83,7 @@ impl Run {
             let response = run.send_to_any(6, request)?;
             let topic = response.read::<DeleteTopicsResponse<'_>>()?.responses.first();
             succeeded(topic.ok_or(EMPTY)?.error_code)
-        });
+        })
     }
 
     /// Sets configs, and deletes those whose value is empty.

@@ -41,14 +41,8 @@ impl Run {
         format!("topic{}", self.topics_made - 1)
     }
 
-    fn draw_topic(&mut self) -> Option<String> {
+    pub(super) fn draw_topic(&mut self) -> Option<String> {
         self.draw(&self.history.operator.topics.keys().cloned().collect::<Vec<_>>())
-    }
-
-    pub(super) fn delete_topic(&mut self) -> Option<()> {
-        let name = self.draw_topic().filter(|_| self.history.operator.topics.len() > 1)?;
-        self.delete(&name);
-        Some(())
     }
 
     pub(super) fn switch_tiering_on(&mut self) -> Option<()> {

@@ -23,6 +23,7 @@ mod slips;
 #[cfg(test)]
 mod tests;
 mod truth;
+mod undelete;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -68,6 +69,8 @@ struct Run {
     topics_made: u32,
     /// The highest `node.id` that the operator has given out.
     highest_id: i32,
+    /// The topics that the operator has deleted, and may want back.
+    deleted: Vec<undelete::Deletion>,
 }
 
 /// What has happened since the cluster was last healthy.
@@ -112,6 +115,7 @@ impl Run {
             acknowledged: 0,
             topics_made: 0,
             highest_id: 0,
+            deleted: Vec::new(),
             has_slips,
             rng,
             world,
@@ -127,6 +131,9 @@ impl Run {
                 self.disturb();
             }
             self.recover()?;
+            if self.undelete_topic().is_some() {
+                self.recover()?;
+            }
         }
         match self.rng.below(4) {
             0 => self.restore_from_store().map(|()| self.count("restores from the store")),

@@ -34,6 +34,9 @@ pub(super) enum Step {
     Kill,
     Create(&'static str),
     Delete(&'static str),
+    /// Deletes a topic that has to be able to come back.
+    DeleteByMistake(&'static str),
+    Undelete(&'static str),
     /// Writes a record with `acks=all`.
     Write(&'static str, Value),
     /// Writes a record to [`MAIN`] in a transaction, which begins unless one is open.
@@ -92,6 +95,7 @@ const IDLE: Step = WaitMs(1_100);
 const AGE: Step = WaitMs(120);
 const ROLLS: (&str, &str) = ("segment.ms", "100");
 const NO_JOURNAL: &str = "odradek.journal.bytes=0";
+const NO_GRACE: &str = "odradek.tier.delete.grace.ms=0";
 const TWO_DIRS: &str = "log.dirs=/a,/b";
 
 const USUAL: History = History {
@@ -192,6 +196,7 @@ pub(super) const HISTORIES: &[History] = &[
     },
     History {
         name: "deletion",
+        settings: &[NO_GRACE],
         configs: &[("file.delete.delay.ms", "0")],
         steps: &[
             WRITE,
@@ -200,6 +205,22 @@ pub(super) const HISTORIES: &[History] = &[
             Await(CallKind::RemoveDir, "-delete"),
             Write(OTHER, Value::Plain),
             WaitMs(10_100),
+        ],
+        ..USUAL
+    },
+    History {
+        name: "undelete",
+        // Only the journal has the last records when the topic is deleted.
+        steps: &[
+            WRITE,
+            WRITE,
+            DeleteByMistake(MAIN),
+            WaitMs(50),
+            DamageAll,
+            Undelete(MAIN),
+            AwaitIsr,
+            WRITE,
+            DamageAll,
         ],
         ..USUAL
     },
@@ -246,6 +267,7 @@ pub(super) const HISTORIES: &[History] = &[
     },
     History {
         name: "checkpoint",
+        settings: &[NO_GRACE],
         configs: &[ROLLS],
         steps: &[
             WRITE,

@@ -57,6 +57,7 @@ impl Stage<'_> {
                 }
                 TopicState::Exists => self.judge_topic(topic, loss, is_whole)?,
                 TopicState::DeleteSent => {}
+                TopicState::Kept => self.judge_kept(topic, demands, loss, is_whole)?,
                 TopicState::Deleted => {
                     self.retry(JUDGE_MAX, &mut |it| it.check_gone(topic, loss))?
                 }
@@ -72,6 +73,31 @@ impl Stage<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A topic that comes back must be whole. It must come back unless the fault may have taken its only replica.
+    fn judge_kept(
+        &mut self,
+        topic: &'static str,
+        demands: &Demands,
+        loss: Option<&Loss>,
+        is_whole: bool,
+    ) -> Result<(), String> {
+        if demands.offline.iter().any(|it| it == topic) {
+            return Ok(());
+        }
+        match self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic)?)) {
+            Ok(()) => {
+                self.ledger.topics.insert(topic, TopicState::Exists);
+                self.judge_topic(topic, loss, is_whole)
+            }
+            Err(why) => {
+                let is_reported =
+                    self.setup.lines.find(&|it| it.text.contains("cannot keep")).is_some();
+                let is_excused = loss.is_some() || !is_whole || is_reported;
+                if self.setup.replicas == 1 && is_excused { Ok(()) } else { Err(why) }
+            }
+        }
     }
 
     fn judge_topic(

@@ -17,6 +17,8 @@ pub(super) enum TopicState {
     Exists,
     DeleteSent,
     Deleted,
+    /// The topic is deleted, and an undelete may have been sent.
+    Kept,
 }
 
 #[derive(Clone)]

@@ -15,6 +15,8 @@ use wire::msg::create_topics::{
     CreateTopicsResponse,
 };
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
+use wire::primitives::Uuid;
 
 use super::histories::{MAIN, Step, Value};
 use super::ledger::{Decision, TopicState};
@@ -47,6 +49,14 @@ impl Stage<'_> {
                 self.ledger.topics.insert(topic, TopicState::DeleteSent);
                 self.insist(&|it| it.delete(topic))?;
                 self.ledger.topics.insert(topic, TopicState::Deleted);
+            }
+            Step::DeleteByMistake(topic) => {
+                self.step(Step::Delete(topic))?;
+                self.ledger.topics.insert(topic, TopicState::Kept);
+            }
+            Step::Undelete(topic) => {
+                self.insist(&|it| it.undelete(topic))?;
+                self.ledger.topics.insert(topic, TopicState::Exists);
             }
             Step::Write(topic, value) => {
                 self.insist(&|it| it.write(topic, value, Mode::AcksAll))?
@@ -119,6 +129,22 @@ impl Stage<'_> {
         let response = self.send(self.any_broker(), 6, &request)?;
         let result = response.read::<DeleteTopicsResponse<'_>>()?.responses.first();
         succeeded("DeleteTopics", result.map_or(-1, |it| it.error_code))
+    }
+
+    /// Succeeds once the topic exists.
+    pub(super) fn undelete(&mut self, name: &str) -> Result<(), String> {
+        if self.partitions()?.iter().any(|it| it.topic == name) {
+            return Ok(());
+        }
+        // A broker tries a job only once, and serves a repetition from the one that still runs.
+        let job_id = Uuid(u128::from(self.world.now().as_nanos()).to_be_bytes());
+        let (action, topic) = (action::UNDELETE, Some(name.to_owned()));
+        let request = ManageTierRequest { job_id, action, topic, ..ManageTierRequest::default() };
+        let report: ManageTierResponse = self.send(self.any_broker(), 0, &request)?.read()?;
+        match report.error_message {
+            None if report.is_done => Ok(()),
+            why => Err(why.unwrap_or(report.summary)),
+        }
     }
 
     fn write_in_transaction(&mut self) -> Result<(), String> {

@@ -69,4 +69,4 @@ fn passed(sweep: &Sweep) -> usize {
 }
 
 /// The histories, counted once for each number of replicas.
-const RUNS: usize = 34;
+const RUNS: usize = 36;
