@@ -1,13 +1,17 @@
-//! Closes the journal. Each core syncs its logs and leaves, and after the last one the file is marked as empty.
+//! Closes the journal. Each core syncs its logs and leaves, and after the last one the file is marked as empty,
+//! and wiped.
 
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::format::HEAD_BYTES;
+use super::format::{Content, HEAD_BYTES};
 use super::shared::Request;
+use super::wipe::{Wiping, write_zeros};
 use super::writer::Writer;
 use super::{Journal, Stage, State};
 use crate::error::LogError;
+use crate::rt::File;
 
 impl Journal {
     /// Syncs this core's logs that have bytes in the journal, and adds no more. The journal is empty and closed
@@ -58,21 +62,18 @@ impl Journal {
         self.state.borrow_mut().writer.take_if(|writer| writer.is_closing())
     }
 
-    /// Marks both halves as unused, and closes the file.
+    /// Marks both halves as unused, wipes them, and closes the file.
     pub(super) async fn retire(&self, writer: &Writer) {
         let (file, is_filled) = (self.state.borrow_mut().file.take(), writer.fresh.is_filled());
         let retired = async {
             let file = file.expect("a journal that is used has a file");
-            // If a crash left only the older half in use, the next start would replay entries that the newer
-            // half cancels.
-            for start in writer.halves_by_age() {
-                let head = self.head(writer.half_bytes, writer.generation, false, is_filled);
-                file.write_at(Rc::new(head), HEAD_BYTES, start).await?;
-            }
+            self.write_heads(&file, writer, Content::Unused).await?;
+            let is_wiped = is_filled && self.wipe_all(&file, writer).await.is_ok();
             file.close().await?;
-            match is_filled {
+            match is_wiped {
                 true => Ok(()),
-                // The file is empty and was never fully initialized, and the next start creates a new one.
+                // The file is empty, but was never fully initialized or still has old records. The next start
+                // creates a new one.
                 false => self.rt.remove_file(&self.path).await,
             }
         };
@@ -85,10 +86,30 @@ impl Journal {
             Err(error) => self.fail(&format!("cannot close it: {error}")),
         }
     }
+
+    async fn wipe_all(&self, file: &File, writer: &Writer) -> io::Result<()> {
+        for bytes in writer.used_ranges() {
+            write_zeros(&self.rt, file, bytes).await?;
+        }
+        self.write_heads(file, writer, Content::Zeros).await
+    }
+
+    async fn write_heads(&self, file: &File, writer: &Writer, content: Content) -> io::Result<()> {
+        // If a crash left only the older half in use, the next start would replay entries that the newer
+        // half cancels.
+        for start in writer.halves_by_age() {
+            let head =
+                self.head(writer.half_bytes, writer.generation, content, writer.fresh.is_filled());
+            file.write_at(Rc::new(head), HEAD_BYTES, start).await?;
+        }
+        Ok(())
+    }
 }
 
 impl State {
     fn may_leave(&self) -> bool {
-        self.is_settled() && self.writer.as_ref().is_none_or(|writer| writer.fresh.is_settled())
+        self.is_settled()
+            && self.wiping == Wiping::Paused
+            && self.writer.as_ref().is_none_or(|writer| writer.fresh.is_settled())
     }
 }

@@ -12,9 +12,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use super::format::{FRAME_HEAD_BYTES, HEAD_BYTES, Head};
+use super::format::{Content, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
 use super::frame::Blocks;
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
+use super::wipe::{self, Wiping};
 use super::writer::{Next, Senders, Writer};
 use super::{FULL_BYTES, Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
@@ -55,22 +56,23 @@ impl Journal {
         let own = state.next_frame().map(Frame::whole_len);
         let writer = state.writer.as_mut().filter(|writer| !writer.is_closing())?;
         let (pieces, len) = writer.next_pieces();
-        let next = match pieces {
-            0 => {
-                let (own, has_ready) = (own?, !state.ready.is_empty());
-                writer.prepare(
-                    own as u64,
-                    writer.window_for_own(has_ready || own >= FULL_BYTES),
-                    me,
-                )
+        let next = match (pieces, own) {
+            (0, None) => writer.prepare_without_frame(),
+            (0, Some(own)) => {
+                let is_full = !state.ready.is_empty() || own >= FULL_BYTES;
+                writer.prepare(own as u64, writer.window_for_own(is_full), me)
             }
             _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.window_for_pieces(), me),
         };
         let (blocks, at) = match next {
             Next::Wait => return None,
             Next::Head(at) => {
-                let head =
-                    self.head(writer.half_bytes, writer.generation, true, writer.fresh.is_filled());
+                let head = self.head(
+                    writer.half_bytes,
+                    writer.generation,
+                    Content::Frames,
+                    writer.fresh.is_filled(),
+                );
                 (Blocks { front: None, rest: Rc::new(head) }, at)
             }
             Next::Frame if pieces > 0 => {
@@ -152,12 +154,12 @@ impl Journal {
         &self,
         half_bytes: u64,
         generation: u64,
-        in_use: bool,
+        content: Content,
         is_filled: bool,
     ) -> DmaBuf {
         let directory = self.directory;
         let mut block = self.rt.alloc(HEAD_BYTES);
-        Head { in_use, is_filled, generation, directory, half_bytes }.encode(&mut block);
+        Head { content, is_filled, generation, directory, half_bytes }.encode(&mut block);
         block
     }
 
@@ -170,6 +172,11 @@ impl Journal {
                 Event::Durable { half, generation } => self.landed(half, generation),
                 Event::Clean { half, bytes, cores } => self.begin_cleaning(half, bytes, cores),
                 Event::Left => self.state.borrow_mut().has_left = true,
+                Event::BeginWiping => {
+                    let wiping = wipe::run(Rc::downgrade(self), self.rt.clone());
+                    self.rt.spawn("journal wiping", wiping).detach();
+                }
+                Event::Wipe(step) => self.state.borrow_mut().wiping = Wiping::Running(step),
             }
             self.moved.wake_all();
         }
@@ -365,6 +372,7 @@ impl State {
             || !self.in_flight.is_empty()
             || self.next_frame().is_some()
             || self.is_leaving != self.has_left
+            || self.wiping == Wiping::Requested
     }
 
     /// Whether all of this core's frames are written, and none of its logs is being synced for the journal.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file   half 0, half 1; each a head of 4096 bytes, then frames back to back, then what was there
-//! head    0 "ODJH"  4 version u16  6 state u8 (0 empty, 1 in use)
+//! head    0 "ODJH"  4 version u16  6 state u8 (0 empty, 1 in use, 2 empty and all zeros)
 //!         7 u8 (1: every block of the file was written)  8 generation u64
 //!        16 directory id (16)  32 bytes of the half u64  40 crc32 of 0..40 u32
 //! frame   0 "ODJF"  4 under way u32  8 generation u64  16 number in its half u64
@@ -39,8 +39,7 @@ pub(super) const ENTRY_HEAD_BYTES: usize = 44;
 /// The header at the start of each half of the journal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Whether this half of the journal may contain frames that must be replayed.
-    pub(super) in_use: bool,
+    pub(super) content: Content,
     /// Whether every block of the file has been written at least once. Earlier releases do not set
     /// this.
     pub(super) is_filled: bool,
@@ -51,6 +50,17 @@ pub(super) struct Head {
     pub(super) directory: Uuid,
     /// The size of each half of the journal file, including its header.
     pub(super) half_bytes: u64,
+}
+
+/// What follows a head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// Nothing that must be replayed, but old frames may be left.
+    Unused = 0,
+    /// Frames that must be replayed, if there are any.
+    Frames = 1,
+    /// Only zeros. Earlier releases take this for `Unused`, and replace the head before they write a frame.
+    Zeros = 2,
 }
 
 /// Why the header of a journal half cannot be read.
@@ -89,11 +99,15 @@ pub(super) enum Entry<'a> {
 }
 
 impl Head {
+    pub(super) fn is_in_use(&self) -> bool {
+        self.content == Content::Frames
+    }
+
     pub(super) fn encode(&self, block: &mut [u8]) {
         block.fill(0);
         block[..4].copy_from_slice(HEAD_MAGIC);
         block[4..6].copy_from_slice(&VERSION.to_le_bytes());
-        (block[6], block[7]) = (u8::from(self.in_use), u8::from(self.is_filled));
+        (block[6], block[7]) = (self.content as u8, u8::from(self.is_filled));
         block[8..16].copy_from_slice(&self.generation.to_le_bytes());
         block[16..32].copy_from_slice(&self.directory.0);
         block[32..40].copy_from_slice(&self.half_bytes.to_le_bytes());
@@ -113,7 +127,11 @@ impl Head {
             newer => return Err(BadHead::Newer(newer)),
         }
         Ok(Self {
-            in_use: block[6] == 1,
+            content: match block[6] {
+                1 => Content::Frames,
+                2 => Content::Zeros,
+                _ => Content::Unused,
+            },
             is_filled: block[7] == 1,
             generation: u64_at(block, 8),
             directory: Uuid(block[16..32].try_into().expect("16 bytes")),
@@ -404,8 +422,9 @@ mod tests {
     fn a_head_is_read_back_and_checked() {
         let (directory, half_bytes) = (Uuid([1; 16]), 8192);
         let mut block = vec![0xff; HEAD_BYTES];
-        for (in_use, is_filled) in [(false, false), (false, true), (true, true), (true, false)] {
-            let head = Head { in_use, is_filled, generation: 5, directory, half_bytes };
+        let contents = [Content::Unused, Content::Frames, Content::Zeros];
+        for (content, is_filled) in contents.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            let head = Head { content, is_filled, generation: 5, directory, half_bytes };
             head.encode(&mut block);
             assert_eq!(Head::decode(&block), Ok(head));
         }

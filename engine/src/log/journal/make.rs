@@ -8,7 +8,7 @@
 use std::io;
 use std::rc::Rc;
 
-use super::format::{self, HEAD_BYTES, Head};
+use super::format::{self, Content, HEAD_BYTES, Head};
 use super::writer::Writer;
 use super::{BYTES_PER_UNUSED, FLYING_MIN, FRAME_BYTES, Journal, Member, Stage, size};
 use crate::cx::LogMetrics;
@@ -171,7 +171,7 @@ impl Journal {
         file.truncate(2 * half).await?;
         file.sync().await?;
         for start in [0, half] {
-            let head = self.head(half, generation, false, is_filled);
+            let head = self.head(half, generation, Content::Unused, is_filled);
             file.write_at(Rc::new(head), HEAD_BYTES, start).await?;
         }
         file.sync().await?;

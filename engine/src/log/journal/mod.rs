@@ -24,7 +24,8 @@
 //! is reused when all have done so.
 //!
 //! After a crash, the journal is replayed into the segment files before any log is opened
-//! ([`replay`]). A clean shutdown leaves it empty. Large appends go directly to their files, since
+//! ([`replay`]). A clean shutdown leaves it empty, and old frames are overwritten within minutes ([`wipe`]).
+//! Large appends go directly to their files, since
 //! the journal would only write them twice, and so do the small ones of a log that has many waiting for each sync.
 //! While the journal is full, a few frames of each core wait for space, and further appends go directly to their
 //! files too.
@@ -44,6 +45,7 @@ mod make;
 mod replay;
 mod shared;
 mod size;
+mod wipe;
 mod writer;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -60,9 +62,12 @@ use wire::primitives::Uuid;
 use self::format::{HEAD_BYTES, Head, Target};
 use self::frame::{Buffer, Frame};
 pub use self::replay::{DamagePolicy, LeftoverJournal, ReplayTotals};
-pub(super) use self::replay::{replay_after_move, replay_before_open, set_unreplayed_aside};
+pub(super) use self::replay::{
+    replay_after_move, replay_before_open, set_unreplayed_aside, unreplayed_log,
+};
 use self::shared::Mailbox;
 pub(crate) use self::shared::Shared;
+use self::wipe::Wiping;
 use self::writer::Writer;
 use super::appender::{Appender, CommitTimes};
 use crate::buf::BLOCK;
@@ -118,7 +123,7 @@ pub fn may_hold_records(mut file: impl Read + Seek) -> io::Result<bool> {
         file.seek(SeekFrom::Start(start))?;
         file.by_ref().take((HEAD_BYTES + BLOCK) as u64).read_to_end(&mut blocks)?;
         let is_empty = match Head::decode(&blocks) {
-            Ok(head) => !head.in_use && head.half_bytes == half,
+            Ok(head) => !head.is_in_use() && head.half_bytes == half,
             Err(_) => blocks.iter().all(|byte| *byte == 0),
         };
         if !is_empty {
@@ -204,6 +209,7 @@ struct State {
     /// still cancels entries afterwards, until the file is marked as empty.
     is_leaving: bool,
     has_left: bool,
+    wiping: Wiping,
 }
 
 /// The state of the journal file, or of one core's use of it.

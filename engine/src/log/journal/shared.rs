@@ -16,6 +16,7 @@ use futures_util::task::AtomicWaker;
 use super::cancel::Cancelling;
 use super::frame::Handed;
 use super::replay::Outcome;
+use super::wipe::Step;
 use super::writer::Writer;
 use super::{FULL_BYTES, Stage};
 
@@ -76,6 +77,15 @@ pub(super) enum Request {
     },
     /// The core has synced all its logs, and will add no more of their bytes.
     Leave(Arc<Mailbox>),
+    /// The core that wipes old frames needs its next step.
+    Wipe {
+        from: Arc<Mailbox>,
+        begins_round: bool,
+    },
+    /// The write of [`Step::Zeros`] has ended.
+    Wiped {
+        is_zeroed: bool,
+    },
 }
 
 /// The entries of one core's frame, to be written with those of other cores.
@@ -101,6 +111,10 @@ pub(super) enum Event {
     Clean { half: usize, bytes: u64, cores: usize },
     /// The response to [`Request::Leave`], if other cores still use the journal.
     Left,
+    /// The core must wipe old frames from now on.
+    BeginWiping,
+    /// The response to [`Request::Wipe`].
+    Wipe(Step),
 }
 
 impl Default for Shared {

@@ -4,6 +4,7 @@
 //! write is in flight and no entry waits.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use lean::{SortedMap, SortedSet};
@@ -12,6 +13,7 @@ use smallvec::SmallVec;
 use super::format::{FRAME_HEAD_BYTES, FramePosition, HEAD_BYTES};
 use super::make::Fresh;
 use super::shared::{Event, Mailbox, Piece, Request, Sender, Shared};
+use super::wipe::{Stale, Step};
 use super::{FLYING_MIN, FRAME_BYTES, FULL_BYTES};
 
 /// The state of the journal file.
@@ -25,6 +27,7 @@ pub(super) struct Writer {
     /// The generation of the active half. It increases whenever a half is reused.
     pub(super) generation: u64,
     pub(super) fresh: Fresh,
+    stale: Stale,
     /// Entries that are in no frame yet, in order of arrival.
     pieces: VecDeque<Piece>,
     piece_bytes: usize,
@@ -34,6 +37,8 @@ pub(super) struct Writer {
     members: SortedSet<usize>,
     /// Whether to switch halves although the active one still has room.
     pub(super) wants_switch: bool,
+    /// Whether to switch halves even if the active one has no frame. It gets its head first.
+    wants_turn: bool,
 }
 
 /// The cores that have entries in a frame, once for each of their own frames.
@@ -81,11 +86,13 @@ impl Writer {
             active: 0,
             generation,
             fresh,
+            stale: Stale::default(),
             pieces: VecDeque::new(),
             piece_bytes: 0,
             in_flight: VecDeque::new(),
             members: SortedSet::from([maker]),
             wants_switch: false,
+            wants_turn: false,
         })
     }
 
@@ -96,7 +103,9 @@ impl Writer {
             self.apply_requests(shared, holder);
         }
         let half = &self.halves[self.active];
-        let is_due = half.is_sealed || (self.wants_switch && half.frames > 0);
+        let is_due = half.is_sealed
+            || (self.wants_switch && half.frames > 0)
+            || (self.wants_turn && half.has_head);
         if is_due && self.in_flight.is_empty() && self.is_other_free() {
             self.switch(holder);
         }
@@ -130,8 +139,40 @@ impl Writer {
                         mailbox.deliver(Event::Left, holder);
                     }
                 }
+                Request::Wipe { from, begins_round } => {
+                    from.deliver(Event::Wipe(self.wiping_step(begins_round)), holder);
+                }
+                Request::Wiped { is_zeroed } => self.stale.take_back(is_zeroed),
             }
         }
+    }
+
+    fn wiping_step(&mut self, begins_round: bool) -> Step {
+        if begins_round {
+            self.stale.begin_round();
+        }
+        if let Some(step) = self.stale.finish_round() {
+            return step;
+        }
+        let (active, other) = (&self.halves[self.active], 1 - self.active);
+        // Frames must not wait for zeros, so none are begun when the other half may soon be needed.
+        if active.end <= self.half_bytes / 2
+            && let Some(bytes) = self.stale.lend(other, self.halves[other].end)
+        {
+            let start = other as u64 * self.half_bytes;
+            return Step::Zeros(start + bytes.start, start + bytes.end);
+        }
+        // A half with records is switched within seconds anyway, and an earlier switch would cost syncs.
+        self.wants_turn |= active.cores.is_empty();
+        Step::Later
+    }
+
+    /// The bytes behind the heads that may be other than zero.
+    pub(super) fn used_ranges(&self) -> [Range<u64>; 2] {
+        [0, 1].map(|half| {
+            let start = half as u64 * self.half_bytes;
+            start + HEAD_BYTES as u64..start + self.stale.end(half).max(self.halves[half].end)
+        })
     }
 
     /// Whether all cores have left, so that nothing more is written.
@@ -202,6 +243,19 @@ impl Writer {
         if self.halves[self.active].has_head {
             return Next::Frame;
         }
+        self.begin_head()
+    }
+
+    /// What may be written while no frame waits.
+    #[inline(always)]
+    pub(super) fn prepare_without_frame(&mut self) -> Next {
+        match self.wants_turn && !self.halves[self.active].has_head && self.in_flight.is_empty() {
+            true => self.begin_head(),
+            false => Next::Wait,
+        }
+    }
+
+    fn begin_head(&mut self) -> Next {
         self.in_flight.push_back(Senders::new());
         Next::Head(self.active as u64 * self.half_bytes)
     }
@@ -248,7 +302,9 @@ impl Writer {
 
     fn is_other_free(&self) -> bool {
         let other = 1 - self.active;
-        self.halves[other].cores.is_empty() && !self.fresh.is_filling(other)
+        self.halves[other].cores.is_empty()
+            && !self.fresh.is_filling(other)
+            && !self.stale.is_lent(other)
     }
 
     /// Ends the active half, and has its cores sync their logs.
@@ -258,6 +314,12 @@ impl Writer {
             return;
         }
         self.fresh.used(self.active, half.end);
+        self.stale.used(self.active, half.end);
+        if let Some(first) = half.cores.values().next()
+            && self.stale.claim_task()
+        {
+            first.deliver(Event::BeginWiping, holder);
+        }
         let event = Event::Clean { half: self.active, bytes: half.end, cores: half.cores.len() };
         half.cores.values().for_each(|mailbox| mailbox.deliver(event, holder));
     }
@@ -266,7 +328,7 @@ impl Writer {
     #[cold]
     fn switch(&mut self, holder: usize) {
         self.seal(holder);
-        self.wants_switch = false;
+        (self.wants_switch, self.wants_turn) = (false, false);
         self.generation += 1;
         self.active = 1 - self.active;
         self.halves[self.active] = Half { end: HEAD_BYTES as u64, ..Half::default() };

@@ -33,15 +33,16 @@ use self::read::Found;
 pub(crate) use self::unreplayed::Outcome;
 pub(super) use self::unreplayed::is_unreplayed;
 pub(in crate::log) use self::unreplayed::{
-    replay_after_move, replay_before_open, set_unreplayed_aside,
+    replay_after_move, replay_before_open, set_unreplayed_aside, unreplayed_log,
 };
 use self::write::Room;
-use super::format::{HEAD_BYTES, Head};
+use super::format::{Content, HEAD_BYTES, Head};
+use super::wipe::write_zeros;
 use super::{FILE, FRAME_BYTES, Shared};
 use crate::error::{DirError, OpenError};
 use crate::log::dir::DirContents;
 use crate::log::names;
-use crate::rt::{OpenMode, Rt};
+use crate::rt::{File, OpenMode, Rt};
 
 /// A journal file that an earlier run left in a log directory. It may be passed between cores.
 pub struct LeftoverJournal {
@@ -121,6 +122,8 @@ struct Patch {
 struct Checked {
     /// The heads to mark as empty, with their positions, oldest first.
     heads: Vec<(u64, Head)>,
+    /// See [`Found::is_zero_at`].
+    is_zero_at: SortedMap<u64, bool>,
     patches: Vec<Patch>,
     /// The first damage that was tolerated.
     damage: Option<String>,
@@ -266,18 +269,25 @@ impl LeftoverJournal {
             found.check_owner(self.directory)?;
             let is_empty = found.is_empty();
             if was_emptied {
-                return Ok(Checked { is_outdated: !is_empty, ..Checked::default() });
+                let wiped =
+                    found.heads.iter().filter(|(_, it)| it.content == Content::Zeros).count();
+                let has_lost_head = (wiped, found.heads.len()) == (1, 1);
+                // An earlier release leaves its old frames.
+                let heads = if wiped == 2 { Vec::new() } else { found.heads };
+                let is_outdated = !is_empty || has_lost_head;
+                return Ok(Checked { heads, is_outdated, ..Checked::default() });
             }
             // A clean shutdown of ours leaves the records of a log that it never opened.
             let is_expected = self.last_run == LastRun::Ours && is_unreplayed(&self.name);
             if self.last_run != LastRun::Crashed && !is_expected {
                 found.reject_records()?;
             }
-            let Found { path, heads, wanted, mut damage, is_torn } = found;
+            let Found { path, heads, is_zero_at, wanted, mut damage, is_torn } = found;
             let totals =
                 ReplayTotals { journals: usize::from(!is_empty), ..ReplayTotals::default() };
             let is_doubtful = damage.first.is_some();
-            let mut checked = Checked { heads, is_doubtful, is_torn, totals, ..Checked::default() };
+            let mut checked =
+                Checked { heads, is_zero_at, is_doubtful, is_torn, totals, ..Checked::default() };
             let has_moved = opening_in.is_some_and(|root| root != self.root);
             let logs = wanted.into_iter().map(async |((name, topic, partition), stretches)| {
                 let is_known = self.known.contains(&(topic, partition));
@@ -323,8 +333,9 @@ impl LeftoverJournal {
             tracing::warn!(path = %path.display(), "the last write to the commit journal is incomplete or damaged, and is not replayed. If a crash interrupted it, its records were never acknowledged");
         }
         // Removing the file needs no space, and no sector of its own.
-        let is_emptied = empty(rt, &path, &checked.heads).await.is_ok();
-        if !(is_emptied && is_enabled && self.name == FILE) {
+        let stays = is_enabled && self.name == FILE;
+        let is_emptied = empty(rt, &path, checked, stays).await.is_ok();
+        if !(is_emptied && stays) {
             rt.remove_file(&path).await.map_err(|error| DirError::io("remove", &path, &error))?;
             self.sync_root(rt).await?;
         }
@@ -421,9 +432,10 @@ impl ReplayTotals {
     }
 }
 
-/// Marks the journal as empty. A head that already says so is written too: a killed process may not have
-/// synced it.
-async fn empty(rt: &Rt, path: &Path, heads: &[(u64, Head)]) -> io::Result<()> {
+/// Marks the journal as empty, and wipes it if it `stays`. A head that already says so is written too: a killed
+/// process may not have synced it.
+async fn empty(rt: &Rt, path: &Path, checked: &Checked, stays: bool) -> io::Result<()> {
+    let Checked { heads, is_zero_at, .. } = checked;
     if heads.is_empty() {
         return Ok(());
     }
@@ -434,12 +446,34 @@ async fn empty(rt: &Rt, path: &Path, heads: &[(u64, Head)]) -> io::Result<()> {
     // The older half goes first, and is synced by itself. If a crash left only that half in use, the next
     // start would replay entries that the newer half cancels.
     for (start, head) in heads {
-        let mut block = rt.alloc(HEAD_BYTES);
-        Head { in_use: false, ..*head }.encode(&mut block);
-        file.write_at(Rc::new(block), HEAD_BYTES, *start).await?;
+        let content = if head.is_in_use() { Content::Unused } else { head.content };
+        write_head(rt, &file, *start, Head { content, ..*head }).await?;
+    }
+    // A file whose creation was interrupted has no frames.
+    let wipes = stays && heads.len() == 2;
+    for (start, head) in heads.iter().filter(|(_, head)| wipes && head.content != Content::Zeros) {
+        let end = start + head.half_bytes;
+        for at in (start + HEAD_BYTES as u64..end).step_by(STEP_BYTES) {
+            let count = usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES);
+            let is_zero = match is_zero_at.get(&at) {
+                Some(is_zero) => *is_zero,
+                None => read::is_zero(&file.read_at(at, count).await?),
+            };
+            if !is_zero {
+                write_zeros(rt, &file, at..at + count as u64).await?;
+            }
+        }
         file.sync().await?;
+        write_head(rt, &file, *start, Head { content: Content::Zeros, ..*head }).await?;
     }
     file.close().await
+}
+
+async fn write_head(rt: &Rt, file: &File, start: u64, head: Head) -> io::Result<()> {
+    let mut block = rt.alloc(HEAD_BYTES);
+    head.encode(&mut block);
+    file.write_at(Rc::new(block), HEAD_BYTES, start).await?;
+    file.sync().await
 }
 
 fn conflict(journal: &Path, segment: &Path, position: u64) -> DirError {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 
 use futures_util::{StreamExt, stream};
-use lean::Sort;
+use lean::{Sort, SortedMap};
 use wire::primitives::Uuid;
 
 use super::super::FRAME_BYTES;
@@ -20,6 +20,8 @@ pub(super) struct Found {
     pub(super) path: PathBuf,
     /// The intact heads, with their positions, oldest first.
     pub(super) heads: Vec<(u64, Head)>,
+    /// For each piece that was read, by its position: whether it has only zeros, and so needs no wipe.
+    pub(super) is_zero_at: SortedMap<u64, bool>,
     pub(super) wanted: Wanted,
     pub(super) damage: Damage,
     /// Whether an invalid frame ends the newer half, which a crash explains as well as damage.
@@ -33,13 +35,19 @@ impl Found {
         policy: DamagePolicy,
     ) -> Result<Self, DirError> {
         let damage = Damage { policy, first: None };
-        let mut found =
-            Self { path, heads: Vec::new(), wanted: Wanted::new(), damage, is_torn: false };
+        let mut found = Self {
+            path,
+            heads: Vec::new(),
+            is_zero_at: SortedMap::new(),
+            wanted: Wanted::new(),
+            damage,
+            is_torn: false,
+        };
         let file = rt.open(&found.path, OpenMode::Read).await.map_err(|e| found.failed(&e))?;
         found.read_heads(&file).await?;
         // Without both heads it is unknown which entries are the newest.
         if found.damage.first.is_none() {
-            let used: Vec<_> = found.heads.iter().copied().filter(|it| it.1.in_use).collect();
+            let used: Vec<_> = found.heads.iter().copied().filter(|it| it.1.is_in_use()).collect();
             for (index, (start, head)) in used.iter().enumerate() {
                 found.read_half(&file, *start, head, index + 1 < used.len()).await?;
             }
@@ -50,11 +58,11 @@ impl Found {
 
     /// Whether the journal is intact and not in use.
     pub(super) fn is_empty(&self) -> bool {
-        self.damage.first.is_none() && self.heads.iter().all(|(_, head)| !head.in_use)
+        self.damage.first.is_none() && self.heads.iter().all(|(_, head)| !head.is_in_use())
     }
 
     pub(super) fn check_owner(&self, directory: Option<Uuid>) -> Result<(), DirError> {
-        let is_foreign = |head: &Head| head.in_use && Some(head.directory) != directory;
+        let is_foreign = |head: &Head| head.is_in_use() && Some(head.directory) != directory;
         let Some((_, head)) = self.heads.iter().find(|(_, head)| is_foreign(head)) else {
             return Ok(());
         };
@@ -134,13 +142,15 @@ impl Found {
         is_older: bool,
     ) -> Result<(), DirError> {
         let (end, generation) = (start + head.half_bytes, head.generation);
-        let reads = (start + HEAD_BYTES as u64..end).step_by(STEP_BYTES).map(|at| {
+        let mut positions = (start + HEAD_BYTES as u64..end).step_by(STEP_BYTES);
+        let reads = positions.clone().map(|at| {
             file.read_at(at, usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES))
         });
         let mut reads = pin!(stream::iter(reads).buffered(READS_MAX));
         let (mut bytes, mut number, mut has_ended) = (Vec::new(), 0, false);
         loop {
             let read = reads.next().await.transpose().map_err(|error| self.failed(&error))?;
+            self.is_zero_at.extend(positions.next().zip(read.as_deref().map(is_zero)));
             bytes.extend_from_slice(read.as_deref().unwrap_or_default());
             // A frame that may reach beyond the bytes read so far waits for the next read.
             let (mut at, undecided) = (0, if read.is_some() { FRAME_BYTES } else { 0 });
@@ -211,8 +221,9 @@ fn key(target: Target<'_>) -> (String, Uuid, i32) {
     (target.name.to_owned(), target.topic_id, target.partition)
 }
 
-fn is_zero(bytes: &[u8]) -> bool {
-    bytes.iter().all(|byte| *byte == 0)
+pub(super) fn is_zero(bytes: &[u8]) -> bool {
+    // Whole blocks are compared many times faster than single bytes.
+    bytes.chunks(BLOCK).all(|block| *block == [0; BLOCK][..block.len()])
 }
 
 const AWAY: &str = "move the file away to continue with the records that the logs have";

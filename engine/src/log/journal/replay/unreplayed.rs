@@ -17,7 +17,7 @@ use wire::primitives::Uuid;
 
 use super::super::FRAME_BYTES;
 use super::super::format::{
-    self, FRAME_HEAD_BYTES, FramePosition, FrameSum, HEAD_BYTES, Head, Target,
+    self, Content, FRAME_HEAD_BYTES, FramePosition, FrameSum, HEAD_BYTES, Head, Target,
 };
 use super::compare::bases;
 use super::write::Room;
@@ -185,6 +185,12 @@ pub(in crate::log::journal) fn is_unreplayed(name: &str) -> bool {
     name.starts_with(PREFIX) && name.ends_with(SUFFIX)
 }
 
+/// The topic id and the partition of the log whose unreplayed records a file of this name holds.
+pub(in crate::log) fn unreplayed_log(name: &str) -> Option<(Uuid, i32)> {
+    let (topic, partition) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.rsplit_once('-')?;
+    Some((topic.parse().ok()?, partition.parse().ok()?))
+}
+
 fn file_name(topic: Uuid, partition: i32) -> String {
     format!("{PREFIX}{topic}-{partition}{SUFFIX}")
 }
@@ -216,7 +222,8 @@ fn encode(patch: &Patch, directory: Uuid, generation: u64) -> Vec<u8> {
     // The second half is in use too, which shows that the last frame of the first one is complete.
     for (start, generation) in [(0, generation), (half, generation + 1)] {
         let half_bytes = half as u64;
-        let head = Head { in_use: true, is_filled: true, generation, directory, half_bytes };
+        let head =
+            Head { content: Content::Frames, is_filled: true, generation, directory, half_bytes };
         head.encode(&mut file[start..start + HEAD_BYTES]);
     }
     file
