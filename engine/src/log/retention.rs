@@ -76,7 +76,7 @@ impl Log {
             if end > high_watermark || (next.is_none() && segment.size() == 0) {
                 break;
             }
-            let passed = end <= log_start && next.is_some();
+            let passed = end <= log_start;
             let surplus_here = surplus > 0 && surplus >= segment.size();
             let old = match config.retention_ms.filter(|_| deletes) {
                 Some(keep_ms) if !passed && !surplus_here => {

@@ -192,6 +192,20 @@ impl Log {
         segment.size() > 0 && waited > segment_ms - jitter_ms
     }
 
+    /// Rolls without an append, unless `active` is empty or has been rolled meanwhile.
+    pub(super) async fn roll_idle(self: &Rc<Self>, active: &Rc<Segment>) -> Result<(), LogError> {
+        let _appends = self.append_lock.lock().await;
+        self.check_open()?;
+        if !Rc::ptr_eq(active, &self.active()) || active.size() == 0 {
+            return Ok(());
+        }
+        match self.roll().await {
+            // Deleting other segments may free the space.
+            Err(LogError::DiskFull { .. }) => Ok(()),
+            rolled => rolled,
+        }
+    }
+
     /// Closes the active segment and begins one at the log's end. The caller holds the lock.
     ///
     /// A new segment is created only after everything before it is synced, so recovery may treat

@@ -128,6 +128,11 @@ impl Log {
         if !config.cleanup_policy.compact || self.is_tiered() || is_held_back {
             return Ok(None);
         }
+        let active = self.active();
+        // The active segment is never compacted, and an idle log has no append that would roll it.
+        if !self.is_locked_by_stall() && self.is_overdue(&active, now_ms).await? {
+            self.roll_idle(&active).await?;
+        }
         let segments = self.segments.all();
         let (active, closed) = segments.split_last().expect("a log has a segment");
         let (first_dirty, truncations) = (self.first_dirty(), self.truncations.get());
@@ -159,17 +164,33 @@ impl Log {
             horizons_from_ms: now_ms,
             truncations,
         };
-        if dirty_bytes == 0 {
-            return Ok(None);
+        for segment in dirty().filter(|s| s.base < end) {
+            dirty_log.overdue = dirty_log.overdue || self.is_overdue(segment, now_ms).await?;
         }
-        if let Some(before) = now_ms.checked_sub(config.max_compaction_lag_ms).filter(|b| *b > 0) {
-            for segment in dirty().filter(|s| s.base < end) {
-                let first = self.first_timestamp(segment).await?;
-                dirty_log.overdue |= first > 0 && first < before;
-            }
-        }
-        let due = dirty_log.overdue || dirty_log.ratio() > config.min_cleanable_dirty_ratio;
+        // A tombstone has a key, which may be what an operator must erase. Kafka keeps it until the log gets dirty.
+        let has_expired_tombstones = config.max_compaction_lag_ms < i64::MAX
+            && clean_bytes > 0
+            && self.compaction.tombstones_due_ms() <= now_ms;
+        let due = dirty_log.overdue
+            || dirty_log.ratio() > config.min_cleanable_dirty_ratio
+            || has_expired_tombstones;
         Ok(due.then_some(dirty_log))
+    }
+
+    /// Whether a segment's first record has waited longer than `max.compaction.lag.ms`.
+    async fn is_overdue(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        now_ms: i64,
+    ) -> Result<bool, LogError> {
+        let before = now_ms.saturating_sub(self.config().max_compaction_lag_ms);
+        if before <= 0 || segment.size() == 0 {
+            return Ok(false);
+        }
+        // No client can postpone the deadline by a timestamp that is missing or lies in the future.
+        let first = self.first_timestamp(segment).await?;
+        let is_dated = (1..=now_ms).contains(&first);
+        Ok(if is_dated { first < before } else { segment.created_ms() < before })
     }
 
     /// The first offset that has not been compacted yet.

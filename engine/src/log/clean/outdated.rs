@@ -1,9 +1,10 @@
 //! Keeps the old segments of a compacted log while a follower copies it again, in case the leader is lost first.
 //!
 //! They are set aside as `<segment>.outdated-<end>-<epoch>.aside.odradek`, with the old log's end offset and last
-//! leader epoch. Unlike other files that are set aside, they are deleted once the new copy is complete: they hold
+//! leader epoch. They are deleted as soon as the new copy is complete: they hold
 //! records that users have deleted. If an unclean election lets an unfinished copy lead, they may have the only
-//! records of some keys, and stay for good as `<segment>.truncated-<end>-<epoch>.aside.odradek`.
+//! records of some keys, and stay like other files that are set aside, as
+//! `<segment>.truncated-<end>-<epoch>.aside.odradek`.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -72,7 +73,7 @@ impl Log {
         Ok(space.free_bytes.saturating_sub(reserve(&space)))
     }
 
-    /// Keeps the outdated segments for good, because the records that would replace them will never come.
+    /// Keeps the outdated segments for an operator, because the records that would replace them will never come.
     pub(crate) async fn keep_outdated(&self) -> Result<(), LogError> {
         if !self.compaction.has_outdated() {
             return Ok(());

@@ -36,6 +36,8 @@ pub(super) struct Pass<'a> {
     compacted_below: Offset,
     /// The offset after the last tombstone or marker that was removed from the current group.
     removed_below: Option<Offset>,
+    /// The earliest delete horizon of the tombstones that were kept.
+    first_horizon_ms: i64,
     done: CompactionOutcome,
 }
 
@@ -63,6 +65,7 @@ impl<'a> Pass<'a> {
             horizons_from_ms: now_ms.max(dirty_log.horizons_from_ms),
             compacted_below: Offset::ZERO,
             removed_below: None,
+            first_horizon_ms: i64::MAX,
             done: CompactionOutcome::default(),
         };
         pass.learn(dirty_log).await?;
@@ -84,6 +87,8 @@ impl<'a> Pass<'a> {
         }
         pass.done.through = pass.latest + 1;
         log.compaction.note_cleaned(pass.done.through);
+        let retry_ms = now_ms.saturating_add(TOMBSTONES_PAUSE_MS);
+        log.compaction.set_tombstones_due_ms(pass.first_horizon_ms.max(retry_ms));
         // A failure only makes the next start repeat this pass.
         drop(log.save_compacted().await);
         log.site.cx.metrics.cleanings.inc();
@@ -320,6 +325,7 @@ impl<'a> Pass<'a> {
         }
         let (map, latest) = (&self.map, self.latest);
         let has_expired = Cell::new(control && rules.discard_records);
+        let keeps_tombstone = Cell::new(false);
         let keep = |record: &crate::batch::Record<'_>| {
             let offset = record.offset(&view).0;
             if control || offset > latest {
@@ -329,6 +335,7 @@ impl<'a> Pass<'a> {
             let superseded = map.get(key).is_some_and(|newest| offset < newest);
             let expires = !superseded && record.value.is_none() && horizon_passed;
             has_expired.set(has_expired.get() || expires);
+            keeps_tombstone.update(|it| it || !superseded && !expires && record.value.is_none());
             !superseded && !expires
         };
         let mut scratch = self.log.site.cx.scratch.borrow_mut();
@@ -337,6 +344,11 @@ impl<'a> Pass<'a> {
         let sifted = sifted.map_err(|error| segment.corrupt(0, &error.to_string()))?;
         if has_expired.get() {
             self.removed_below = Some(view.next_offset());
+        }
+        if keeps_tombstone.get() {
+            let has_horizon = view.attributes.has_delete_horizon();
+            let horizon_ms = if has_horizon { view.base_timestamp } else { rules.horizon_ms };
+            self.first_horizon_ms = self.first_horizon_ms.min(horizon_ms);
         }
         let removed = match sifted {
             Sifted::Whole => 0,
@@ -359,3 +371,6 @@ impl<'a> Pass<'a> {
             })
     }
 }
+
+/// The least time between two passes that only remove tombstones. A lagging follower may need them beyond their horizon.
+const TOMBSTONES_PAUSE_MS: i64 = 60_000;

@@ -30,6 +30,8 @@ pub(crate) struct Compaction {
     has_outdated: Cell<bool>,
     /// Whether a task watches the free space for the outdated segments.
     is_watched: Cell<bool>,
+    /// When a pass could remove the first tombstone of the clean part. After a start that is unknown, and so 0.
+    tombstones_due_ms: Cell<i64>,
 }
 
 impl Compaction {
@@ -159,6 +161,14 @@ impl Compaction {
     pub(super) fn note_cleaned(&self, through: i64) {
         self.cleaned_through.set(Some(through));
         self.clean_below.set(through);
+    }
+
+    pub(super) fn tombstones_due_ms(&self) -> i64 {
+        self.tombstones_due_ms.get()
+    }
+
+    pub(super) fn set_tombstones_due_ms(&self, due_ms: i64) {
+        self.tombstones_due_ms.set(due_ms);
     }
 
     pub(super) fn note_damage(&self) {

@@ -166,19 +166,7 @@ impl TieredRetention<'_> {
                 || self.log.log_end() <= self.log.log_start()
                 || self.log.config().local_retention_bytes_effective() == Some(0)
                 || self.is_past_local_retention(&active).await?);
-        if !is_due {
-            return Ok(());
-        }
-        let _appends = self.log.append_lock.lock().await;
-        self.log.check_open()?;
-        if !Rc::ptr_eq(&active, &self.log.active()) || active.size() == 0 {
-            return Ok(());
-        }
-        match self.log.roll().await {
-            // Dropping other segments may free the space.
-            Err(LogError::DiskFull { .. }) => Ok(()),
-            rolled => rolled,
-        }
+        if is_due { self.log.roll_idle(&active).await } else { Ok(()) }
     }
 
     /// The offset below which the segment files are past the topic's full retention.

@@ -131,12 +131,12 @@ fn old_records_are_compacted_however_clean_the_log_is() {
         assert!(!compact(&rt, &partition, START + HOUR).await);
         assert!(compact(&rt, &partition, START + HOUR + 1).await);
         assert_eq!(keys(&partition).await, "abd");
-        // The first record after that time rolls the active segment.
+        // No further record is needed to roll the active segment.
         put(&partition, "d", START + HOUR).await;
-        put(&partition, "e", START + HOUR + 1).await;
-        assert!(compact(&rt, &partition, START + HOUR + 1).await);
-        assert_eq!(keys(&partition).await, "abde");
-        assert!(!compact(&rt, &partition, START + 9 * HOUR).await, "nothing closed is dirty");
+        assert!(!compact(&rt, &partition, START + 2 * HOUR).await);
+        assert!(compact(&rt, &partition, START + 2 * HOUR + 1).await);
+        assert_eq!(keys(&partition).await, "abd");
+        assert!(!compact(&rt, &partition, START + 9 * HOUR).await, "nothing is dirty");
     });
 }
 
