@@ -83,6 +83,8 @@ pub struct Producer {
     /// By partition: the batch being filled, and the sequence of the next record.
     open: SortedMap<i32, BatchBuilder>,
     sequences: SortedMap<i32, i32>,
+    /// See [`Producer::delete_keys_everywhere`].
+    deletes_everywhere: bool,
     /// Partition of the next record that has no key.
     round_robin: usize,
     records_sent: u64,
@@ -145,10 +147,18 @@ impl Producer {
             identity,
             open: SortedMap::new(),
             sequences: SortedMap::new(),
+            deletes_everywhere: false,
             round_robin: 0,
             records_sent: 0,
             last_written: (-1, -1),
         })
+    }
+
+    /// In a compacted topic, sends each tombstone that names no partition to all of them. Clients hash keys in
+    /// different ways, and added partitions move a key too, so its records may be in any partition.
+    pub fn delete_keys_everywhere(&mut self) {
+        let policy = topic_config(&mut self.cluster, &self.topic.name, "cleanup.policy");
+        self.deletes_everywhere = policy.is_none_or(|it| it.contains("compact"));
     }
 
     /// Adds a record; `partition` overrides the choice by key. Sends when a batch is full.
@@ -160,6 +170,10 @@ impl Producer {
                 self.topic.name,
                 self.topic.partitions.len() - 1
             ),
+            None if self.deletes_everywhere && record.key.is_some() && record.value.is_none() => {
+                let all: Vec<_> = self.topic.partitions.iter().map(|it| it.index).collect();
+                return all.into_iter().try_for_each(|index| self.push(Some(index), record));
+            }
             None => self.choose(record.key),
         };
         let headers = record.headers.iter().flat_map(|&(key, value)| [Some(key), value]);
@@ -195,7 +209,7 @@ impl Producer {
         self.records_sent
     }
 
-    /// Chooses the partition. Keys are hashed as in Kafka's clients, so the same key gets the same
+    /// Chooses the partition. Keys are hashed as in Kafka's Java client, so the same key gets the same
     /// partition. Records without a key go round-robin.
     fn choose(&mut self, key: Option<&[u8]>) -> i32 {
         let count = self.topic.partitions.len();
@@ -347,8 +361,12 @@ impl Producer {
 
 /// The topic's `max.message.bytes`, if this user may describe it.
 fn message_bytes_max(cluster: &mut Cluster, topic: &str) -> Option<usize> {
+    topic_config(cluster, topic, "max.message.bytes")?.parse().ok()
+}
+
+fn topic_config(cluster: &mut Cluster, topic: &str, key: &str) -> Option<String> {
     let entries = configs::describe(cluster, &Resource::Topic(topic.to_owned())).ok()?;
-    entries.into_iter().find(|it| it.name == "max.message.bytes")?.value?.parse().ok()
+    entries.into_iter().find(|it| it.name == key)?.value
 }
 
 fn batch_options(
@@ -397,7 +415,7 @@ pub fn partition_of_key(key: &[u8], count: usize) -> usize {
     (murmur2(key) & 0x7fff_ffff) as usize % count
 }
 
-/// 32-bit murmur2 with Kafka's seed, as every Kafka client hashes keys.
+/// 32-bit murmur2 with Kafka's seed, as the Java client hashes keys.
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut h = 0x9747_b28c ^ data.len() as u32;

@@ -142,3 +142,17 @@ fn kafkas_server_properties_start_a_node() {
     child.stderr.take().expect("piped").read_to_string(&mut log).expect("text");
     assert!(log.contains("num.io.threads") && log.contains("change nothing here"), "{log}");
 }
+
+#[test]
+fn a_tombstone_reaches_its_key_in_any_partition_of_a_compacted_topic() {
+    let broker = Broker::start();
+    for (policy, expected) in [("compact", 3), ("delete", 1)] {
+        create_topic(broker.address(), policy, 3, &[("cleanup.policy", policy)]);
+        run(&broker, &["produce", policy, "-K:", "--null-marker", "NULL"], "anna:NULL\n")
+            .expect_success();
+        let consume = ["consume", policy, "--from-beginning", "--exit-at-end", "--format", "%p\\n"];
+        let read = run(&broker, &consume, "").expect_success();
+        let partitions: std::collections::BTreeSet<_> = read.lines().collect();
+        assert_eq!((partitions.len(), read.lines().count()), (expected, expected), "{read}");
+    }
+}

@@ -314,7 +314,7 @@ pub struct ProduceArgs {
     #[arg(long, short = 'K', value_name = "TEXT")]
     pub key_separator: Option<String>,
     /// Send a key or value that equals this text as null. In a compacted topic, a null value is a
-    /// tombstone for its key.
+    /// tombstone for its key, and goes to every partition unless --partition names one.
     #[arg(long, value_name = "TEXT")]
     pub null_marker: Option<String>,
     /// Read each line as a JSON object with key, value and headers, as consume --json prints it.

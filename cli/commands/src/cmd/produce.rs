@@ -52,6 +52,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
     let encoding = encoding(args, cluster.access())?;
     create_if_missing(&mut cluster, &args.topic)?;
     let mut producer = Producer::new(cluster, &args.topic, options)?;
+    if null.is_some() {
+        producer.delete_keys_everywhere();
+    }
     if let Some(encoding) = encoding {
         let encoding = Encoding { separator: separator.as_deref(), null, ..encoding };
         encoding.send(input, &mut producer, pace)?;
