@@ -49,6 +49,10 @@ pub(crate) fn run(args: &AdoptArgs) -> ExitCode {
             for (name, partitions) in topics {
                 println!("{name}: {} taken in", count(partitions, "partition", "partitions"));
             }
+            eprintln!(
+                "odradek: retention is on hold; start the node and check the topics' configs, and \
+                 `odradek status` says how to end the hold"
+            );
             ExitCode::SUCCESS
         }
         Err(error) => {

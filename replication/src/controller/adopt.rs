@@ -108,6 +108,7 @@ impl Controller {
         if request.topics.iter().any(|topic| topic.id.is_some()) {
             records.extend(self.note_foreign_ids());
         }
+        records.push(super::tier::retention_hold());
         Ok((records, ids))
     }
 

@@ -127,6 +127,7 @@ impl Controller {
             return self.undelete_step(turn, request);
         }
         let mut records = Vec::from_iter(self.enter_phase(request)?);
+        records.extend(Restore::of(&self.image).is_none().then(super::tier::retention_hold));
         if self.image.next_producer_id().map_or(0, |next| next.0) < request.next_producer_id {
             let next_producer_id = request.next_producer_id;
             let record = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id };

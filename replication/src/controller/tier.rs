@@ -37,7 +37,7 @@ impl Controller {
     /// the quorum. The lost metadata may have switched their tiering on, and the key would then give up
     /// records that were uploaded after it was set. Also raises the leader epochs and producer ids past the
     /// lost ones, and puts retention [on hold](RETENTION_HOLD). Call it before any broker registers.
-    pub fn note_recoveries(&mut self, count: i32, now_ms: i64) -> Decision<()> {
+    pub fn note_recoveries(&mut self, count: i32) -> Decision<()> {
         let image = &self.image;
         let Some(note) = Note::Recoveries.record(image, Some(&count.to_string())) else {
             return Decision::unchanged(());
@@ -47,12 +47,8 @@ impl Controller {
             .map(|it| ConfigResource::topic(&it.name))
             .filter(|it| image.configs().value(it, DELETE_ON_DISABLE).is_some())
             .map(|it| config_record(&it, DELETE_ON_DISABLE.to_owned(), None));
-        let all = ConfigResource::cluster_default();
-        let held_ms = image.configs().value(&all, RETENTION_HOLD).and_then(|it| it.parse().ok());
-        let until_ms = now_ms.saturating_add(HOLD_MS).max(held_ms.unwrap_or(0));
-        let hold = config_record(&all, RETENTION_HOLD.to_owned(), Some(until_ms.to_string()));
         // The note comes last, so that the next controller finishes after a crash.
-        let records = std::iter::once(hold)
+        let records = std::iter::once(retention_hold())
             .chain(removals)
             .chain(self.skip_lost_epochs(count))
             .chain(self.skip_lost_producer_ids(count))
@@ -172,6 +168,12 @@ impl Controller {
     }
 }
 
+/// The record that puts retention [on hold](RETENTION_HOLD) until an operator ends that.
+pub(super) fn retention_hold() -> MetadataRecord {
+    let all = ConfigResource::cluster_default();
+    config_record(&all, RETENTION_HOLD.to_owned(), Some(i64::MAX.to_string()))
+}
+
 fn resource() -> ConfigResource {
     ConfigResource::broker(BrokerId(-3))
 }
@@ -190,12 +192,10 @@ pub(super) fn config_record(
         .into()
 }
 
-/// The config with the time until which retention and compaction are on hold, because a recovery may have lost a change
-/// to their configs. It is an ordinary cluster-wide broker config, so that an operator can end or extend the hold.
+/// The config with the time until which retention and compaction are on hold. After a recovery of the quorum, a restore
+/// or an adoption, nobody has yet decided that the topics' configs may delete their records. It is an ordinary
+/// cluster-wide broker config, so that an operator can end the hold.
 pub const RETENTION_HOLD: &str = "odradek.retention.hold.until.ms";
-/// The length of the hold. Disks fill up during it, so it is no longer than the default grace
-/// period of a deleted topic.
-const HOLD_MS: i64 = 86_400_000;
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The key of a deletion, before the topic's id.
 const DELETED: &str = "odradek.deleted.";

@@ -23,7 +23,6 @@ use net_metadata::boot_error::BootError;
 use net_metadata::quorum::MetadataReplica;
 use replication::controller::agreement::Agreement;
 use replication::controller::kept::{Deleted, State};
-use replication::controller::notes::Note;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, Topic};
@@ -264,7 +263,7 @@ impl Broker {
     }
 
     /// Finds the defaults by which this broker would delete records that others keep. Returns whether they
-    /// have changed. In a cluster with Kafka's settings each broker applies its own, as in Kafka.
+    /// have changed.
     fn hold_back(&self, image: &Image) -> bool {
         let before = self.held_back_for.replace(image.clone());
         if std::ptr::eq(before.brokers(), image.brokers())
@@ -272,10 +271,7 @@ impl Broker {
         {
             return false;
         }
-        let held = match Note::Joinable.is_set(image) {
-            true => Agreement::of(image).held_back(self.core.node.id),
-            false => SortedMap::new(),
-        };
+        let held = Agreement::of(image).held_back(self.core.node.id);
         if *self.held_back.borrow() == held {
             return false;
         }

@@ -109,8 +109,7 @@ impl ActiveController {
         let first = active.activate(bootstrap)?;
         active.write(first).await.map_err(not_written)?;
         if let count @ 1.. = ElectionState::recoveries(epoch.0) {
-            let noted =
-                active.decide(|controller, _| controller.note_recoveries(count, core.stamp_ms()));
+            let noted = active.decide(|controller, _| controller.note_recoveries(count));
             active.write(noted.expect("the controller is active")).await.map_err(not_written)?;
         }
         let request = terms.registration();

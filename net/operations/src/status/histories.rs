@@ -29,10 +29,14 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
 }
 
 pub(super) fn retention_hold(survey: &Survey) -> Option<Problem> {
-    let left = span(Some(survey.cluster.retention_hold_ms).filter(|it| *it > 0)?);
+    let until = match survey.cluster.retention_hold_ms {
+        ..=0 => return None,
+        ENDLESS_MS.. => "until you end that".to_owned(),
+        left_ms => format!("for another {}", span(left_ms)),
+    };
     let text = format!(
-        "retention and compaction are on hold for another {left}, as after a recovery of the quorum, \
-         so the disks fill up"
+        "retention and compaction are on hold {until}, as after a recovery of the quorum, a restore or \
+         `log adopt`, so the disks fill up and nothing is erased"
     );
     let fix = format!(
         "check the retention and the cleanup policy of the topics, then: odradek config alter \
@@ -40,6 +44,9 @@ pub(super) fn retention_hold(survey: &Survey) -> Option<Problem> {
     );
     Some(Level::Warning.problem("retention-held", text, fix))
 }
+
+/// A hold that only an operator ends lasts until the highest time.
+const ENDLESS_MS: i64 = i64::MAX / 2;
 
 #[cfg(test)]
 mod tests {
@@ -52,7 +59,9 @@ mod tests {
     #[test]
     fn a_hold_on_retention_is_a_warning() {
         let mut survey = Survey { has_controller: true, ..Survey::default() };
-        for (left_ms, expected) in [(0, None), (60_000, Some(Level::Warning))] {
+        for (left_ms, expected) in
+            [(0, None), (60_000, Some(Level::Warning)), (i64::MAX, Some(Level::Warning))]
+        {
             survey.cluster.retention_hold_ms = left_ms;
             let problems = Status::of(&survey, &Ages::new(), 0).problems;
             let hold = problems.iter().find(|it| it.kind == "retention-held");

@@ -6,6 +6,7 @@ use crate::controller::acls::{CreateAcls, NewAcl};
 use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use crate::controller::credentials::{AlterCredentials, CredentialChange};
 use crate::controller::quotas::{AlterQuotas, QuotaChange};
+use crate::controller::tier::RETENTION_HOLD;
 use crate::controller::{Controller, Decision, OperationContext, Rejection};
 use crate::image::{ConfigResource, ResourceKind, ScramCredential};
 
@@ -19,6 +20,10 @@ impl Controller {
         record: &[u8],
     ) -> Restored {
         match MetadataRecord::decode(record).map(|(record, _)| record) {
+            // The lost cluster's hold must not end that of the restore.
+            Ok(MetadataRecord::Config(it)) if it.name == RETENTION_HOLD => {
+                Decision::unchanged(Ok(()))
+            }
             Ok(MetadataRecord::Config(config)) => self.restore_config(config),
             Ok(MetadataRecord::UserScramCredential(user)) => self.restore_credential(user),
             Ok(MetadataRecord::AccessControlEntry(it)) => {

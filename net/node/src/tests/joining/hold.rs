@@ -37,40 +37,34 @@ fn kept(machines: &Machines) -> [bool; 3] {
 }
 
 #[test]
-fn nothing_expires_after_a_recovery_until_the_operator_confirms_or_a_day_has_passed() {
-    for confirms in [true, false] {
-        let machines = Machines::cluster(1, 1);
-        machines.kill(0);
-        machines.recover_quorum(0);
-        machines.boot(0, &[&[CLUSTER][..], &SETTINGS].concat());
-        machines.until("it serves", || id(0).is_some());
-        let (rt, addr) = (machines.world.client_rt(), machines.addr(0));
-        let mut client = machines.run(async move {
-            let mut client = Client::connect(&rt, addr).await;
-            for config in TOPICS {
-                assert_eq!(client.create(config.0, 1, &[config]).await, ErrorCode::NONE);
-                for value in ["first", "second", "third"] {
-                    let mut batch = BatchBuilder::new(BatchOptions::default());
-                    let (key, value) = (Some(&b"k"[..]), Some(value.as_bytes()));
-                    let timestamp = rt.wall_ms();
-                    batch.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
-                    let batch = batch.build(&mut Codecs::default());
-                    assert!(produce_batch(&mut client, config.0, 0, &batch).await.0.is_ok());
-                    rt.sleep(Duration::from_secs(1)).await;
-                }
+fn nothing_expires_after_a_recovery_until_the_operator_confirms() {
+    let machines = Machines::cluster(1, 1);
+    machines.kill(0);
+    machines.recover_quorum(0);
+    machines.boot(0, &[&[CLUSTER][..], &SETTINGS].concat());
+    machines.until("it serves", || id(0).is_some());
+    let (rt, addr) = (machines.world.client_rt(), machines.addr(0));
+    let mut client = machines.run(async move {
+        let mut client = Client::connect(&rt, addr).await;
+        for config in TOPICS {
+            assert_eq!(client.create(config.0, 1, &[config]).await, ErrorCode::NONE);
+            for value in ["first", "second", "third"] {
+                let mut batch = BatchBuilder::new(BatchOptions::default());
+                let (key, value) = (Some(&b"k"[..]), Some(value.as_bytes()));
+                let timestamp = rt.wall_ms();
+                batch.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
+                let batch = batch.build(&mut Codecs::default());
+                assert!(produce_batch(&mut client, config.0, 0, &batch).await.0.is_ok());
+                rt.sleep(Duration::from_secs(1)).await;
             }
-            client
-        });
-        machines.world.jump_wall_clock(machines.nodes[0], 23 * 3_600_000);
-        assert_eq!(kept(&machines), [true; 3]);
-        match confirms {
-            true => machines.run(async move {
-                let (code, why) =
-                    alter(&mut client, (4, ""), (RETENTION_HOLD, 1, None), false).await;
-                assert!(code.is_ok(), "{why}");
-            }),
-            false => machines.world.jump_wall_clock(machines.nodes[0], 3_600_000),
         }
-        assert_eq!(kept(&machines), [false; 3], "{confirms}");
-    }
+        client
+    });
+    machines.world.jump_wall_clock(machines.nodes[0], 365 * 86_400_000);
+    assert_eq!(kept(&machines), [true; 3]);
+    machines.run(async move {
+        let (code, why) = alter(&mut client, (4, ""), (RETENTION_HOLD, 1, None), false).await;
+        assert!(code.is_ok(), "{why}");
+    });
+    assert_eq!(kept(&machines), [false; 3]);
 }
