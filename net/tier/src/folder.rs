@@ -7,6 +7,7 @@
 //! | `alive-<day>` | the same, while the store rejects further versions of `alive` |
 //! | `broker-<id>` | a byte, by which the other brokers [see](super::presence) that they share the store |
 //! | `backup-<time>` | a [backup](super::backup) |
+//! | `start-<topic id>.<partition>.<offset>` | nothing; a [log start offset](super::backup::starts) that the newest backup may lack |
 //! | `restored` | the folder of a cluster that was restored from this one, which must now [stop](super::fence) |
 //! | `confirmed` | the same, once that is final |
 //! | `clock` | nothing; a restore writes it for a moment, to learn the store's time |
@@ -18,6 +19,7 @@ use engine::tier::{Tier, backup};
 use lean::SortedMap;
 use wire::record::backup::Backup;
 
+use super::backup::starts::Starts;
 use super::delete::ATTEMPTS;
 use super::{TierCore, metadata_log};
 
@@ -54,6 +56,10 @@ pub(super) struct Contents {
 pub(super) struct Loaded {
     pub(super) backup: Backup,
     pub(super) written_ms: i64,
+    /// The deletions of records that were recorded beside it. `backup` includes them.
+    pub(super) starts: Starts,
+    /// Whether the stored backup lacks some of them.
+    pub(super) is_amended: bool,
 }
 
 /// The name of this cluster's folder. It has none before its first tiered topic.
@@ -178,7 +184,11 @@ impl Folder<'_> {
             let object = object.to_vec();
             let decoded = self.tier.rt.blocking(move || backup::decode(&object)).await;
             match decoded.map_err(|error| error.to_string())? {
-                Ok(backup) => return Ok(Some(Loaded { backup, written_ms })),
+                Ok(mut backup) => {
+                    let starts = Starts::list(self).await?;
+                    let is_amended = starts.apply(&mut backup);
+                    return Ok(Some(Loaded { backup, written_ms, starts, is_amended }));
+                }
                 Err(error) => skipped(format!("{} cannot be used: {error}", self.key(&file))),
             }
         }

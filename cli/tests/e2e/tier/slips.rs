@@ -194,8 +194,10 @@ fn a_rebuild_replaces_no_record_that_was_written_on_an_old_backup() {
     let ((drill, store), mut copy) = (on_a_directory_with(&[]), Command::new("cp"));
     copy.arg("-a").arg(folder_of_history(&bucket)).arg(store.path());
     process::run(copy, b"", LIMIT).expect_success();
-    let (is_ok, report) = tier(drill.address(), "restore --drill");
+    let (is_ok, report) = tier(drill.address(), "restore --drill --dry-run");
     assert!(!is_ok && kinds(&report).contains(&"conflicting_segment"), "{report}");
+    let rejection = odradek(drill.address(), "tier restore --drill").expect_failure();
+    assert!(rejection.contains("nothing was changed, because"), "{rejection}");
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! one call per core.
 //!
 //! The response is sent once every live replica has the new log start offset too, so that deleted
-//! records do not come back after a leader change.
+//! records do not come back after a leader change. For a tiered topic the store has it too, so that they
+//! do not come back in a restore.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -147,7 +148,8 @@ async fn delete(
     let start = partition.delete_records(before).await.map_err(|error| error.code())?;
     while partition.leadership().is_some_and(|leadership| leadership.epoch == epoch) {
         if core.broker.isr.all_start_at(core, key, start) {
-            return Ok(start);
+            let is_saved = core.tier.back_up_log_start(key, start, give_up).await;
+            return if is_saved { Ok(start) } else { Err(ErrorCode::REQUEST_TIMED_OUT) };
         }
         if core.rt.now() >= give_up {
             return Err(ErrorCode::REQUEST_TIMED_OUT);

@@ -1,5 +1,7 @@
 //! Tests of tiered storage on one node with a simulated bucket.
 
+mod restores;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,7 +34,7 @@ pub(super) fn start(more: &[&str]) -> Whole {
         "odradek.tier.sweep.interval.ms=5000",
         "log.retention.check.interval.ms=1000",
         // The tests let hours pass by setting the clock.
-        "odradek.clock.jump.wait.ms=5000",
+        "odradek.clock.jump.wait.ms=0",
         "rlmm.config.remote.log.metadata.topic.num.partitions=1",
     ];
     Whole::start(1, 1, &[&settings, more].concat())

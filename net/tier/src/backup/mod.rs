@@ -5,6 +5,7 @@ mod compacted;
 mod groups;
 pub(super) mod records;
 mod samples;
+pub(super) mod starts;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -160,7 +161,8 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
     // A restore takes objects that are newer than this time as a sign that the backup is behind.
     let began_ms = core.stamp_ms();
     let (new, stale) = gather(core, tier, before.as_ref(), sampler).await?;
-    if !is_newest || before.is_none_or(|it| it.backup != new) {
+    let covered = before.as_ref().map(|it| it.starts.covered_by(&new)).unwrap_or_default();
+    if !is_newest || before.is_none_or(|it| it.is_amended || it.backup != new) {
         let encoded = core.rt.blocking(move || backup::encode(&new)).await;
         let object = encoded
             .map_err(|it| it.to_string())?
@@ -170,6 +172,7 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
         folder.write(&backup_name(time), object).await?;
         times.push(time);
     }
+    covered.remove(folder).await?;
     let grace_ms = match core.retention_hold_ms() {
         Some(_) => i64::MAX,
         None => core.config().tier_settings().delete_grace_ms,

@@ -1,11 +1,10 @@
-//! Keeps a rebuild from recording segments that would replace other records, and reports them in a restore.
+//! Keeps a rebuild from recording segments that would replace other records, and keeps a restore from mixing them.
 //!
 //! Readers choose a segment by its offsets and leader epochs, and a node on an old backup uses both again. So a
 //! segment must match every other copy of its offsets. Two histories do not meet again after they have parted,
 //! so only the last batch that two copies share is compared.
 
 use std::pin::pin;
-use std::time::Duration;
 
 use engine::batch::header::BatchHeader;
 use engine::batch::legacy;
@@ -124,38 +123,48 @@ impl LiveLog<'_> {
     }
 }
 
-/// Reports the segments that a restore or an undelete takes for one log, although their records differ. Each log's
-/// segments are sorted by their base offsets.
-pub(super) async fn find_mixed(job: Job<'_>, logs: &[(&SegmentId, &[RemoteSegment])]) {
+/// Fails if a restore or an undelete would take segments for one log, although their records differ. A dry run only
+/// reports them. Each log's segments are sorted by their base offsets.
+pub(super) async fn reject_mixed(
+    job: Job<'_>,
+    logs: &[(&SegmentId, &[RemoteSegment])],
+) -> Result<(), String> {
     let mut all: Vec<(&SegmentId, Overlap<'_>)> = Vec::new();
     for &(of, segments) in logs {
         let ids: SortedSet<Uuid> = segments.iter().map(|it| it.id).collect();
         all.extend(overlaps(segments, &ids, i64::MAX).into_iter().map(|it| (of, it)));
     }
     if all.is_empty() {
-        return;
+        return Ok(());
     }
     job.report.progress("comparing the segments that overlap");
     // The uploads of two brokers overlap after most changes of leader, so they come last.
     all.cold_sort_by_key(|(_, it)| it.other.is_some_and(|other| other.broker != it.segment.broker));
-    let (mut unverified, mut why) = (all.len(), format!("the time limit is {MIXED_TIMEOUT:?}"));
+    let (mut unverified, mut why) = (0, String::new());
     let compared = stream::iter(all)
         .map(|(of, it)| async move { (of, it, is_same(job, of, it).await) })
         .buffer_unordered(COMPARISONS_MAX);
-    let mut compared = pin!(compared.take_until(job.core.rt.sleep(MIXED_TIMEOUT)));
+    let mut compared = pin!(compared);
     while let Some((of, Overlap { segment, other, last_offset }, outcome)) = compared.next().await {
-        unverified -= usize::from(outcome.is_ok());
         match (outcome, other) {
             (Ok(false), Some(other)) => {
                 let [one, other] = [segment, other].map(|it| log_key(job, of, it));
                 let text = format!(
-                    "{one} and {other} have different records at offset {last_offset}, so consumers can \
-                     get a mix of both. The lost history can have more segments, which overlap none and are \
-                     not reported; see \"Two histories with the same epochs\" in the manual"
+                    "{one} and {other} have different records at offset {last_offset}. The lost history can \
+                     have more segments, which overlap none and are not reported. {REMEDY}"
                 );
+                if !job.request.is_dry_run {
+                    return Err(format!("nothing was changed, because {text}"));
+                }
                 job.report.problem(CONFLICT, text);
             }
-            (Err(failure), _) => why = failure.to_string(),
+            (Err(failure), _) if failure.code == ErrorCode::NETWORK_EXCEPTION => {
+                return Err(format!(
+                    "cannot compare the segments that overlap, so repeat the command: {failure}"
+                ));
+            }
+            // Consumers cannot read such a batch either.
+            (Err(failure), _) => (unverified, why) = (unverified + 1, failure.to_string()),
             _ => {}
         }
     }
@@ -168,6 +177,7 @@ pub(super) async fn find_mixed(job: Job<'_>, logs: &[(&SegmentId, &[RemoteSegmen
         let text = format!("{pairs} not compared: {why}");
         job.report.note(UNVERIFIED, text);
     }
+    Ok(())
 }
 
 /// A header has the batch's producer and timestamps, and the checksum of its records.
@@ -250,12 +260,10 @@ fn overlaps<'a>(
     found
 }
 
-const CONFLICT: &str = "conflicting_segment";
+pub(super) const CONFLICT: &str = "conflicting_segment";
 const UNVERIFIED: &str = "unverified_segment";
 const REMEDY: &str = "Move the objects of the lost history to another store, and repeat the command; see \
      \"Two histories with the same epochs\" in the manual";
-/// Clients wait for a restore, and a large store can have very many overlaps.
-const MIXED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Each holds a batch in memory.
 const COMPARISONS_MAX: usize = 8;
 /// The leader may have dropped the segment meanwhile, and then downloads the batch.

@@ -76,7 +76,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         _ => {}
     }
     if request.is_dry_run {
-        return Ok(match report.count("rejected", 0) {
+        return Ok(match report.count("rejected", 0) + report.count(conflicts::CONFLICT, 0) {
             0 => format!("Would restore {what}. Nothing was changed."),
             _ => format!("The restore of {what} would fail. Nothing was changed."),
         });
@@ -92,7 +92,8 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         true => format!("Restored {what}, as a drill: this cluster will never change the store."),
         false => format!(
             "Restored {what}. Check the data, and then run `odradek tier confirm`; until then this \
-             cluster neither uploads nor deletes."
+             cluster neither uploads nor deletes. Retention is on hold until you end that too, as \
+             `odradek status` describes."
         ),
     })
 }

@@ -16,7 +16,7 @@ use wire::record::backup::{
 };
 use wire::record::metadata::MetadataRecord;
 
-use super::conflicts::find_mixed;
+use super::conflicts::reject_mixed;
 use super::losses::{self, Times};
 use super::partition::{Log, MANIFESTS_MAX};
 use super::source::Source;
@@ -250,7 +250,7 @@ pub(super) async fn read_logs(
     });
     let read: Vec<(SegmentId, Log)> = reads.buffered(PARTITIONS_AT_ONCE).try_collect().await?;
     let segments: Vec<_> = read.iter().map(|(of, log)| (of, log.segments.as_slice())).collect();
-    find_mixed(job, &segments).await;
+    reject_mixed(job, &segments).await?;
     let mut logs = SortedMap::<Uuid, SortedMap<i32, Log>>::new();
     for (of, log) in read {
         logs.entry(of.topic_id.0).or_default().insert(of.partition, log);
