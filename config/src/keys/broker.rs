@@ -383,11 +383,16 @@ keys! {
             "How often partitions check for segments to delete. The first check runs 30 seconds \
              after startup.";
         "odradek.clock.jump.wait.ms" odradek_clock_jump_wait_ms: Millis = 3_600_000, min(0), dynamic,
-            "How long data expires by the earlier time after the node's clock has jumped, or after \
-             a downtime, unless another node confirms or contradicts the clock. 0 trusts the clock.";
+            "How long data expires by the earlier time after a downtime that no running node has \
+             measured. A clock that jumps ahead while its node runs is never believed. 0 trusts the clock.";
         "odradek.retention.hold.until.ms" odradek_retention_hold_until_ms: Long = 0, min(0), dynamic,
             "The Unix time in milliseconds until which retention and compaction delete no records. \
-             After `odradek quorum recover`, the controller sets it to a day later for all brokers.";
+             `odradek quorum recover`, `tier restore` and `log adopt` set it to the highest value for \
+             all brokers. Delete it to end that hold.";
+        "odradek.set.aside.retention.ms" odradek_set_aside_retention_ms: Millis = 604_800_000, min(-1),
+            dynamic,
+            "How long files that were set aside and stray partitions are kept. Only the time counts in \
+             which the node runs and their partition is in sync. -1 keeps them for ever.";
         "log.cleaner.dedupe.buffer.size" log_cleaner_dedupe_buffer_size: Bytes = 134_217_728,
             min(1_048_576), dynamic,
             "Memory across all cores for the keys of logs under compaction, at 32 bytes per key. \

@@ -186,6 +186,13 @@ pub(crate) fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     renamed_dir(topic, partition, unique, STRAY_SUFFIX)
 }
 
+/// The partition that a stray directory was. A very long topic name is shortened.
+pub(crate) fn stray_partition(name: &str) -> Option<(String, i32)> {
+    let (partition, unique) = name.strip_suffix(STRAY_SUFFIX)?.rsplit_once('.')?;
+    let is_unique = unique.len() == 32 && unique.bytes().all(|byte| byte.is_ascii_hexdigit());
+    parse_partition(partition).filter(|_| is_unique)
+}
+
 /// A directory name with a suffix.
 fn renamed_dir(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> String {
     let unique: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();

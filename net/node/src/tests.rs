@@ -15,6 +15,7 @@ mod data_loss;
 mod denied_resources;
 mod deposed;
 mod dir_moves;
+mod erasure;
 mod facts;
 mod facts_past;
 mod fetch_rests;

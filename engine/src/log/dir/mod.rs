@@ -7,6 +7,7 @@
 //!
 //! Unrecognized content is never changed. Errors name the file and the remedy.
 
+mod aside_ages;
 mod checkpoints;
 mod closed;
 mod deleted;
@@ -31,6 +32,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use lean::{SortedMap, SortedSet};
 
+pub use aside_ages::{AsideAges, AsideOwner, AsideSummary};
 pub(crate) use closed::Leaving;
 use futures_util::future::LocalBoxFuture;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};

@@ -19,6 +19,7 @@ mod damaged_markers;
 mod damaged_producers;
 mod damaged_times;
 mod dir_move;
+mod erasure;
 mod event_costs;
 mod files;
 mod followers;

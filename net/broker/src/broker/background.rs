@@ -18,7 +18,7 @@ use replication::names::is_internal;
 use wire::plant::PlantedBug;
 
 use super::BrokerCore;
-use crate::broker::{dir_failure, reopen};
+use crate::broker::{dir_failure, reopen, set_aside};
 
 /// Rolls segments, applies retention and expires producers in every partition of the core, forever.
 pub async fn housekeep(core: Rc<BrokerCore>) {
@@ -30,6 +30,9 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
     let mut forget_at = core.rt.now() + forget_every;
     let mut open_at = core.rt.now() + OPEN_AGAIN;
     let (mut failed_logs, mut is_held) = (0, false);
+    if core.rt.core().0 == 0 {
+        core.rt.spawn("set-aside copies", set_aside::expire(Rc::clone(&core))).detach();
+    }
     loop {
         core.rt.sleep(POLL_INTERVAL).await;
         if core.rt.core().0 == 0 {
@@ -89,15 +92,14 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
 
 /// Logs when the hold on retention begins or ends.
 fn log_hold(core: &Core, is_held: &mut bool) {
-    let left_ms = core.retention_hold_ms();
-    match (std::mem::replace(is_held, left_ms.is_some()), left_ms) {
-        (false, Some(left_ms)) => logging::warn!(
-            left_ms,
-            "retention and compaction are on hold, as after `odradek quorum recover`, so the disks \
-             fill up; check the retention and the cleanup policy of the topics, and then run \
-             `odradek config alter --broker-default --delete {RETENTION_HOLD}`"
+    let is_on = core.retention_hold_ms().is_some();
+    match (std::mem::replace(is_held, is_on), is_on) {
+        (false, true) => logging::warn!(
+            "retention and compaction are on hold, as after `odradek quorum recover`, `tier restore` or \
+             `log adopt`, so the disks fill up; check the retention and the cleanup policy of the topics, \
+             and then run `odradek config alter --broker-default --delete {RETENTION_HOLD}`"
         ),
-        (true, None) => logging::info!("retention and compaction are no longer on hold"),
+        (true, false) => logging::info!("retention and compaction are no longer on hold"),
         _ => {}
     }
 }

@@ -179,7 +179,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
             Err(_) => {}
         }
         let applied = broker.replica.committed(|loader| loader.image().provenance());
-        if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
+        if let Some(ahead_ms) = clock.check(applied, broker.core.checked_ms()) {
             logging::warn!(
                 ahead_ms,
                 "this node's clock differs from the active controller's by more than a minute, so \

@@ -40,6 +40,7 @@ mod reopen;
 pub mod repair;
 pub mod replicas;
 mod requests;
+mod set_aside;
 mod state;
 mod unsupported;
 

@@ -152,6 +152,8 @@ pub struct Diagnostics {
     pub audit: AuditLog,
     /// The problems of mirrors that were logged lately.
     pub mirror_incidents: Incidents<String>,
+    /// What the last check has found set aside, for each log directory that has any.
+    pub set_aside: Mutex<Vec<wire::msg::describe_facts::SetAsideFacts>>,
 }
 
 /// What the node holds for its clients, within limits for all cores together.

@@ -31,7 +31,7 @@ impl MetadataReplica {
         decision: Decision<()>,
     ) -> Result<Proposal, ProposeError> {
         self.store_inherited_end().await;
-        let (base, timestamp_ms) = (self.appended(epoch)?.end, self.core.rt.wall_ms());
+        let (base, timestamp_ms) = (self.appended(epoch)?.end, self.core.checked_ms());
         let decided = decision.batches(BatchCoordinates { base, epoch, timestamp_ms })?;
         if has_break(&decision.records) {
             let end = Offset(base.0 + i64::try_from(decision.records.len()).unwrap_or(0));

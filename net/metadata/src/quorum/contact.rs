@@ -57,7 +57,7 @@ impl MetadataReplica {
             true => Vote::Voter,
         };
         let applied = core.with_image(|image| image.provenance());
-        let is_old = core.rt.wall_ms().saturating_sub(applied.timestamp_ms) > STALE_MS;
+        let is_old = core.checked_ms().saturating_sub(applied.timestamp_ms) > STALE_MS;
         let committed = self.follower_state.committed.get().max(self.applied.get().0);
         let log_failure = self.log_failure();
         let lacks_controller = log_failure.is_some() || !self.has_controller();

@@ -468,7 +468,7 @@ impl MetadataReplica {
         epoch: LeaderEpoch,
         records: &[ControlRecord],
     ) -> Result<Offset, String> {
-        let timestamp_ms = self.core.rt.wall_ms();
+        let timestamp_ms = self.core.checked_ms();
         let place = BatchCoordinates { base: at, epoch, timestamp_ms };
         let batch = record::control_batch(place, records).map_err(|error| error.to_string())?;
         let bytes = batch.len();

@@ -1,4 +1,4 @@
-//! One wrong clock deletes nothing, and data still expires when its time has come.
+//! Wrong clocks delete nothing, and data still expires when its time has come.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use engine::compress::Codecs;
 use engine::rt::sim::Crash;
 use wire::error_code::ErrorCode;
 
+use super::configs::alter;
 use super::groups::{commit_all, committed, find_coordinator};
 use super::permissions::cluster::{BOTH, BROKER, Cluster, log_in};
 use super::replicas::create_named;
@@ -65,16 +66,25 @@ fn jump(cluster: &Cluster, nodes: &[usize], by_ms: i64) {
 }
 
 #[test]
-fn records_expire_only_when_two_clocks_say_so() {
+fn no_record_expires_by_clocks_that_jump_until_the_operator_trusts_them() {
     for setting in ["metadata.max.idle.interval.ms=500", "metadata.max.idle.interval.ms=0"] {
-        let cluster = cluster([BOTH; 3], setting);
+        let mut cluster = cluster([BOTH; 3], setting);
         // One of the nodes is the active controller.
         for node in 0..3 {
             jump(&cluster, &[node], MONTH_MS);
             assert_eq!(kept(&cluster), [true; 3], "node {node} with {setting}");
-            jump(&cluster, &[node], -MONTH_MS);
         }
-        jump(&cluster, &[0, 1, 2], MONTH_MS);
+        (0..3).for_each(|node| cluster.crash(node, Crash::PowerLoss));
+        cluster.start_all();
+        cluster.pass(Duration::from_secs(10));
+        assert_eq!(kept(&cluster), [true; 3], "after a restart with {setting}");
+        let addr = cluster.broker(0);
+        cluster.run(async move |rt| {
+            let trust = ("odradek.clock.jump.wait.ms", 0, Some("0"));
+            let (code, why) =
+                alter(&mut log_in(&rt, addr, "admin").await, (4, ""), trust, false).await;
+            assert!(code.is_ok(), "{why}");
+        });
         assert_eq!(kept(&cluster), [false; 3], "{setting}");
     }
 }
@@ -91,8 +101,8 @@ fn a_controller_that_starts_with_a_wrong_clock_deletes_nothing_even_after_the_wa
 
 #[test]
 fn a_controller_whose_clock_is_behind_stops_no_other_nodes_retention() {
-    let cluster = cluster([BOTH, BROKER, BROKER], "odradek.clock.jump.wait.ms=3600000");
-    jump(&cluster, &[1, 2], MONTH_MS);
+    let cluster = cluster([BOTH, BROKER, BROKER], "log.retention.ms=15000");
+    jump(&cluster, &[0], -MONTH_MS);
     assert_eq!(kept(&cluster)[1..], [false; 2]);
 }
 
@@ -136,7 +146,7 @@ fn producer_id(node: &Whole) -> i64 {
 }
 
 #[test]
-fn a_single_node_waits_before_it_believes_a_jump_or_a_long_downtime() {
+fn a_single_node_believes_a_long_downtime_after_the_wait_and_a_jump_never() {
     for is_restarted in [false, true] {
         let mut node = single_node();
         let id = store(&node);
@@ -148,7 +158,7 @@ fn a_single_node_waits_before_it_believes_a_jump_or_a_long_downtime() {
             node.boot();
         }
         assert_eq!((kept_alone(&node, 20), producer_id(&node)), ([true; 2], id), "{is_restarted}");
-        assert_eq!(kept_alone(&node, 20), [false; 2], "{is_restarted}");
+        assert_eq!(kept_alone(&node, 20), [!is_restarted; 2], "{is_restarted}");
         assert_eq!(producer_id(&node), id, "it was used after the jump");
     }
 }

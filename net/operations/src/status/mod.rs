@@ -6,6 +6,7 @@
 
 mod advice;
 pub mod budgets;
+mod expiry;
 mod failed_replicas;
 pub mod groups;
 mod histories;
@@ -131,6 +132,7 @@ impl Status {
         let mirrors = crate::mirrors::of_survey(survey);
         problems.extend(mirrors::problems(survey, &mirrors));
         problems.extend(histories::retention_hold(survey));
+        problems.extend(expiry::problems(survey));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));
         groups.retain(|it| it.records > 0 || it.unknown > 0);

@@ -3,6 +3,7 @@
 mod advice;
 mod audit_log;
 mod budgets;
+mod expiry;
 mod mirrors;
 mod service;
 mod signing_keys;

@@ -257,6 +257,8 @@ fn settings(rng: &mut Rng, retention: Duration) -> Vec<String> {
         "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
         "log.segment.bytes=1048576",
         "log.roll.ms=200",
+        // So that the week counts for which a cluster is switched off.
+        "odradek.clock.jump.wait.ms=2000",
         "log.cleaner.backoff.ms=100",
         "log.cleaner.min.cleanable.ratio=0",
         "log.retention.check.interval.ms=1000",

@@ -226,21 +226,18 @@ impl Run {
     }
 
     /// This excuses nothing. A clock is less than an hour behind, or its broker would reject the clients' timestamps.
-    /// Only one at a time is ahead by more than the retention: two such clocks confirm each other, as the manual admits.
+    /// It often takes others along, as a faulty time source does.
     fn jump_clock(&mut self) -> Option<()> {
-        const MONTH: i64 = 30 * 86_400;
-        let pod = self.shuffled(OWN)[0];
-        let ahead_ms = 1_000 * *self.rng.pick(&[-1_800, -5, 5, 1_800, 2 * 86_400, MONTH]);
-        let is_far = |ahead_ms| ahead_ms == 1_000 * MONTH;
-        if is_far(ahead_ms)
-            && self.others(pod).iter().any(|it| is_far(self.pods[*it].clock_ahead_ms))
-        {
-            return None;
-        }
+        let ahead_ms = 1_000 * *self.rng.pick(&[-1_800, -5, 5, 1_800, 2 * 86_400, 30 * 86_400]);
+        let (pods, count) = (self.shuffled(OWN), *self.rng.pick(&[1, 1, 2, usize::MAX]));
+        pods.into_iter().take(count).for_each(|pod| self.set_clock(pod, ahead_ms));
+        Some(())
+    }
+
+    fn set_clock(&mut self, pod: usize, ahead_ms: i64) {
         self.announce(format!("the clock of {} is {} s ahead", self.name(pod), ahead_ms / 1_000));
         let before = std::mem::replace(&mut self.pods[pod].clock_ahead_ms, ahead_ms);
         self.world.jump_wall_clock(self.machine(pod), ahead_ms - before);
-        Some(())
     }
 
     /// Installs the second release, replaces its pods, or removes it. This excuses nothing.

@@ -55,8 +55,8 @@ impl Tiering {
             format!("odradek.tier.sweep.interval.ms={}", rng.pick(&[500, 3_000])),
             "odradek.tier.backup.interval.ms=2000".to_owned(),
             "odradek.tier.delete.grace.ms=0".to_owned(),
-            // No other node confirms to a single one that a day has passed.
-            "odradek.clock.jump.wait.ms=10000".to_owned(),
+            // A run lets a day pass by setting the clocks.
+            "odradek.clock.jump.wait.ms=0".to_owned(),
             format!("{metadata}.num.partitions={}", rng.between(1, 2)),
             format!("{metadata}.replication.factor={}", brokers.clamp(1, 3)),
         ]

@@ -398,6 +398,22 @@ wire! {
         /// The node rejects changes, because too many lines of the audit log wait.
         is_audit_full: bool [0.., tag 10],
         signing_key_failures: Vec<SigningKeyFailure> [0.., tag 12],
+        /// How far `clock_ms` is ahead of the time by which data expires, or −1 if the node has not checked it.
+        clock_ahead_ms: i64 [0.., tag 24],
+        /// That is so because a running clock has jumped, and not because of a downtime.
+        has_clock_jumped: bool [0.., tag 25],
+        set_aside: Vec<SetAsideFacts> [0.., tag 26],
+    }
+
+    /// The files and stray partitions that are set aside in one log directory.
+    struct SetAsideFacts {
+        dir: String,
+        copies: i64,
+        bytes: i64,
+        /// How many of them do not age, because an operator may need them.
+        waiting: i64,
+        /// The time until the first of the others is deleted, or −1.
+        left_ms: i64 = -1,
     }
 
     /// A listener whose last attempt to load its OAuth signing keys has failed.

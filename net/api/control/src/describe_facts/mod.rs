@@ -396,13 +396,16 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         core.node.checks.probes.reaches.unreachable().into_iter().map(|(id, error)| {
             UnreachableBroker { broker_id: id.0, error: replicas::short(&error) }
         });
-    let slowest = core.rt.slowest_dir();
+    let (slowest, clock_ms) = (core.rt.slowest_dir(), core.rt.wall_ms());
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id: core.node.cluster_id.clone(),
         default_min_isr: default_min_isr(core),
         uptime_ms: number(core.rt.now().since(core.meter.started).as_millis()),
-        clock_ms: core.rt.wall_ms(),
+        clock_ms,
+        clock_ahead_ms: core.node.checks.clock.ahead_ms(core.rt.now(), clock_ms),
+        has_clock_jumped: core.node.checks.clock.has_jumped(core.rt.now(), clock_ms),
+        set_aside: core.node.diagnostics.set_aside.lock().map(|it| it.clone()).unwrap_or_default(),
         is_broker: roles.broker,
         is_controller: roles.controller,
         is_stopping: core.is_draining(),
