@@ -10,6 +10,8 @@ pub fn span(ms: i64) -> String {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7_200 => format!("{} min", seconds / 60),
         seconds @ ..172_800 => format!("{} h", seconds / 3_600),
+        // What is on hold until an operator ends that.
+        1_000_000_000_000.. => "unlimited time".to_owned(),
         seconds => format!("{} d", seconds / 86_400),
     }
 }

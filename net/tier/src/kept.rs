@@ -98,6 +98,8 @@ impl Kept {
                 continue;
             }
             match *cause {
+                // The hold on retention has a log line of its own.
+                kept::DELETED if *due_ms == i64::MAX => {}
                 kept::DELETED => {
                     let minutes =
                         due_ms.saturating_sub(now_ms).max(0).cast_unsigned().div_ceil(60_000);
