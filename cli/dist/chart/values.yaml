@@ -10,9 +10,11 @@ imagePullSecrets: []
 replicas: 3
 
 # Broker settings, such as `log.retention.hours: 48`. They override the chart's own, and `env`.
-# $(POD_NAME) stands for the pod's name. Keep passwords in `secretName` or `envFrom`.
+# $(POD_NAME) stands for the pod's name. No secret here shows in the process list, but it does in the
+# pod's description, so keep passwords in `secretName` or `envFrom`.
 config: {}
-# Of the listener for clients and nodes: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
+# Of the listener for clients and nodes: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. With SASL or with
+# required client certificates the authorizer is on, and `config` must list the nodes' user in super.users.
 securityProtocol: PLAINTEXT
 # Whether the nodes serve the schema registry on port 8081, with that listener's TLS and logins.
 # SASL_PLAINTEXT also needs odradek.registry.allow.insecure in config: passwords travel in clear text.
@@ -21,6 +23,14 @@ schemaRegistry: false
 secretName: ""
 # An existing Secret whose key `token` guards the metrics on port 9644. The probes need no token.
 adminTokenSecret: ""
+# Only the nodes reach the controllers. The lists take a NetworkPolicy's peers, such as
+# `{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}`.
+networkPolicy:
+  enabled: true
+  # Who may reach the ports for clients. Empty means every pod.
+  clients: []
+  # Who may reach the metrics. Empty means the clients, or no other pod if there are logins but no adminTokenSecret.
+  metrics: []
 env: []
 envFrom: []
 # Further volumes of the pods, in Kubernetes' format. The names data, tmp and secrets are taken.

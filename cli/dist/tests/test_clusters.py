@@ -9,6 +9,8 @@ import yaml
 from container import DATA, SECRETS, USER, Container, image_name
 from support import Case, Client, archive, attempt, certificate, directory, http_get, run, until
 
+SUPER_USERS = {"super.users": "User:CN=node"}
+
 
 def isr(client):
     """The ids of the in-sync replicas of the client's partition."""
@@ -73,6 +75,9 @@ class Chart(Case):
         fields = {"metadata.name": name, "requests.cpu": str(self.spec["resources"]["requests"]["cpu"])}
         env = {}
         for variable in self.spec["env"]:
+            if "value" in variable:
+                env[variable["name"]] = variable["value"]
+                continue
             (source,) = variable["valueFrom"].values()
             env[variable["name"]] = fields[source.get("fieldPath") or source["resource"]]
         sources = {"data": data or directory(USER), "tmp": directory(USER), "secrets": self.secrets}
@@ -108,14 +113,14 @@ class Chart(Case):
     def test_one_value_switches_the_schema_registry_on(self):
         self.render("schemas")
         self.assertNotIn("registry", json.dumps(self.specs))
-        self.render("schemas", schemaRegistry=True, securityProtocol="SASL_SSL")
+        self.render("schemas", schemaRegistry=True, securityProtocol="SASL_SSL", config=SUPER_USERS)
         self.assertIn("--set=odradek.registry.tls=true", self.spec["args"])
         for values in [
             {"securityProtocol": "SASL_PLAINTEXT"},
             {"config": {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}},
             {"securityProtocol": "SSL", "config": {"ssl.client.auth": "required"}},
         ]:
-            self.render("schemas", schemaRegistry=True, **values)
+            self.render("schemas", schemaRegistry=True, **values | {"config": values.get("config", {}) | SUPER_USERS})
             self.assertNotIn("registry.allow.insecure", json.dumps(self.specs))
         self.render("schemas", schemaRegistry=True, replicas=1)
         self.assertIn({"name": "registry", "port": 8081}, self.specs["Service"]["ports"])
@@ -127,6 +132,7 @@ class Chart(Case):
         for value, error in [
             ("replicas=2", "3 or more"),
             ("replicaCount=3", "replicaCount"),
+            ("securityProtocol=SASL_SSL", "config has no super.users"),
             ("config.a.b=1", "config"),
             (r"podLabels.app\.kubernetes\.io/name=other", "podLabels sets app.kubernetes.io/name"),
             (r"podLabels.app\.kubernetes\.io/instance=other", "podLabels sets app.kubernetes.io/instance"),
@@ -151,11 +157,70 @@ class Chart(Case):
         for selector in [service["selector"], budget["selector"]["matchLabels"], stateful["selector"]["matchLabels"]]:
             self.assertEqual(selector, stateful["template"]["metadata"]["labels"])
 
+    def test_logins_switch_the_authorizer_on(self):
+        on = "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+        certificates = [{"name": "KAFKA_SSL_CLIENT_AUTH", "value": "required"}]
+        for values, is_on in [
+            ({}, False),
+            ({"securityProtocol": "SSL"}, False),
+            ({"securityProtocol": "SSL", "config": SUPER_USERS | {"ssl.client.auth": "required"}}, True),
+            ({"securityProtocol": "SSL", "config": SUPER_USERS, "env": certificates}, True),
+            ({"securityProtocol": "SASL_PLAINTEXT", "config": SUPER_USERS}, True),
+            ({"securityProtocol": "SASL_SSL", "config": {"authorizer.class.name": ""}}, False),
+        ]:
+            self.render("closed", **values)
+            self.assertEqual(on in self.spec["args"], is_on, values)
+
+    def test_the_network_policy_admits_only_the_nodes_to_the_controllers(self):
+        def rules(**values):
+            self.render("policy", **values)
+            own, *others = self.specs["NetworkPolicy"]["ingress"]
+            self.assertEqual(own, {"from": [{"podSelector": self.specs["StatefulSet"]["selector"]}]})
+            return {it["port"]: rule["from"] for rule in others for it in rule["ports"]}
+
+        shop, monitor = ([{"podSelector": {"matchLabels": {"app": it}}}] for it in ["shop", "monitor"])
+        logins = {"securityProtocol": "SASL_SSL", "config": SUPER_USERS}
+        self.assertEqual(rules(), {9092: [], "admin": []})
+        self.assertEqual(rules(**logins, schemaRegistry=True), {9092: [], 8081: []})
+        self.assertEqual(rules(**logins, adminTokenSecret="a"), {9092: [], "admin": []})
+        policy = {"clients": shop, "metrics": monitor}
+        self.assertEqual(rules(**logins, networkPolicy=policy), {9092: shop, "admin": monitor})
+        listeners = {"listeners": "PLAINTEXT://:9092, OUT://:19092,RAFT://:7000", "controller.listener.names": "raft"}
+        self.assertEqual(rules(config=listeners), {9092: [], 19092: [], "admin": []})
+        self.render("policy", networkPolicy={"enabled": False})
+        self.assertNotIn("NetworkPolicy", self.objects)
+
+    def test_no_secret_is_an_argument(self):
+        tables = "".join(it.read_text() for it in (Path(__file__).parents[3] / "config/src/keys").glob("*.rs"))
+        secrets = re.findall(r'"([^"]+)"\w*: Password', tables)
+        config = {key: "zebra" for key in secrets if "certificate" not in key}
+        self.assertIn("ssl.keystore.password", config)
+        self.render("secret", config=config | {"sasl.oauthbearer.jwks.endpoint.url": "https://a:zebra@b/keys"})
+        self.assertNotIn("zebra", json.dumps(self.spec["args"]))
+
+        users = r'username="node" password="a\\zebra" user_node="a\\zebra" user_bob="his"'
+        module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+        config = {
+            "super.users": "User:node",
+            "sasl.enabled.mechanisms": "PLAIN",
+            "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config": f"{module} required {users};",
+        }
+        self.render("secret", replicas=1, securityProtocol="SASL_PLAINTEXT", config=config)
+        self.assertNotIn("zebra", json.dumps(self.spec["args"]))
+        (pod,) = self.ready(self.pod(0))
+        login = [f"{pod.name}:9092", "security.protocol=sasl_plaintext", "sasl.mechanism=PLAIN"]
+        Client(*login, "sasl.username=node", r"sasl.password=a\zebra").write_and_read()
+        bob = Client(*login, "sasl.username=bob", "sasl.password=his")
+        self.assertIn("authorization failed", run(*bob.kcat, "-L", "-t", "events"))
+
     def test_values_for_a_service_account(self):
         # A null removes the default, which `helm upgrade --reuse-values` lacks too.
-        for values in [{}, dict.fromkeys(["serviceAccount", "podLabels", "extraVolumes", "extraVolumeMounts"])]:
+        newer = ["serviceAccount", "podLabels", "extraVolumes", "extraVolumeMounts", "networkPolicy"]
+        for values in [{}, dict.fromkeys(newer)]:
             self.render("account", **values)
-            self.assertEqual(set(self.objects), {"StatefulSet", "Service", "PodDisruptionBudget"})
+            self.assertEqual(set(self.objects), {"StatefulSet", "Service", "PodDisruptionBudget", "NetworkPolicy"})
             self.assertNotIn("serviceAccountName", self.template["spec"])
         self.render("account", serviceAccount={"name": "existing"})
         self.assertNotIn("ServiceAccount", self.objects)
@@ -244,7 +309,7 @@ class Chart(Case):
             "ssl.truststore.location": f"{SECRETS}/ca.pem",
             "ssl.client.auth": "required",
         }
-        self.render("tls", securityProtocol="SSL", secretName="tls", config=config)
+        self.render("tls", securityProtocol="SSL", secretName="tls", config=config | SUPER_USERS)
         self.secrets = certificate(f"*.{self.domain}")
         pem = self.secrets / "node.pem"
         pem.write_text(pem.read_text() + (self.secrets / "key").read_text())

@@ -38,6 +38,17 @@ labels:
 {{- end -}}
 {{- end }}
 
+{{/* Not empty if clients must log in, by SASL or by a certificate. */}}
+{{- define "odradek.hasLogins" -}}
+{{- $settings := list .Values.securityProtocol .Values.config .Values.env | toJson | lower -}}
+{{- regexFind `sasl_(plaintext|ssl)|client.auth"(:|,"value":)"required` $settings -}}
+{{- end }}
+
+{{/* All settings of a node, as JSON. */}}
+{{- define "odradek.config" -}}
+{{- mergeOverwrite (include "odradek.defaults" . | fromYaml) .Values.config | toJson -}}
+{{- end }}
+
 {{/* Pod 0 begins a cluster only if all join addresses are empty nodes, so a lost volume begins no second one. */}}
 {{- define "odradek.defaults" -}}
 odradek.cluster: true
@@ -49,6 +60,9 @@ odradek.admin.listener: ":9644"
 log.dirs: /var/lib/kafka/data
 cores.count: $(POD_CPUS)
 default.replication.factor: {{ min 3 .Values.replicas }}
+{{- if include "odradek.hasLogins" . }}
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+{{- end }}
 {{- if .Values.schemaRegistry }}
 odradek.registry.listener: ":8081"
 # It is then as open as the clients' listener. Only the user may allow passwords in clear text.

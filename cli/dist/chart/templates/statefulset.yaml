@@ -11,7 +11,26 @@
 {{- fail (printf "extraVolumes has a volume called %s, as the chart does; use another name" .name) }}
 {{- end }}
 {{- end }}
-{{- $config := mergeOverwrite (include "odradek.defaults" . | fromYaml) .Values.config }}
+{{- $config := include "odradek.config" . | fromJson }}
+{{- /* The chart switches the authorizer on by itself, and that must not lock the nodes out. */}}
+{{- $hasOwnAuthorizer := or (hasKey .Values.config "authorizer.class.name") (toJson .Values.env | contains "_AUTHORIZER_CLASS_NAME") }}
+{{- $hasSuperUsers := or (get $config "super.users") (toJson .Values.env | contains "_SUPER_USERS") }}
+{{- if and (include "odradek.hasLogins" .) (not $hasOwnAuthorizer) (not $hasSuperUsers) }}
+{{- fail `clients log in, so the authorizer is on, but config has no super.users; list the nodes' user and an admin there, as "User:node;User:admin". To let everybody who logs in do everything, set authorizer.class.name to "" in config` }}
+{{- end }}
+{{- /* Every user of a machine can read a process's arguments, but not its variables. */}}
+{{- $arguments := dict }}
+{{- $variables := dict }}
+{{- range $key, $value := $config }}
+{{- /* Without toJson, Helm writes 604800000 as 6.048e+08. */}}
+{{- $text := kindIs "string" $value | ternary $value (toJson $value) }}
+{{- $isSecret := regexMatch `(password|secret|jaas\.config|\.key|\.key\.id|\.token|\.users|connection\.string|credentials\.json)$` $key }}
+{{- if or (and $isSecret (ne $key "super.users")) (regexMatch `://[^,]*[@?]` $text) }}
+{{- $_ := set $variables (printf "KAFKA_%s" ($key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper)) (replace `\` `\\` $text) }}
+{{- else }}
+{{- $_ := set $arguments $key $text }}
+{{- end }}
+{{- end }}
 {{- $scheme := get $config "odradek.admin.tls" | toString | lower | eq "true" | ternary "HTTPS" "HTTP" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -68,9 +87,8 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [odradek, serve]
           args:
-            {{- range $key, $value := $config }}
-            {{- /* Without toJson, Helm writes 604800000 as 6.048e+08. */}}
-            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- range $key, $text := $arguments }}
+            - {{ printf "--set=%s=%s" $key $text | quote }}
             {{- end }}
           env:
             - name: POD_NAME
@@ -86,6 +104,9 @@ spec:
             {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
+            {{- end }}
+            {{- range $name, $text := $variables }}
+            - {name: {{ $name }}, value: {{ toJson $text }}}
             {{- end }}
           envFrom: {{ toJson .Values.envFrom }}
           ports:
