@@ -179,6 +179,9 @@ fn store(
 fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientLogin, String> {
     let name = MECHANISM.into_iter().find_map(|key| get(key).filter(|it| !it.is_empty()));
     let name = name.unwrap_or_default();
+    if name.eq_ignore_ascii_case(MechanismKind::External.name()) {
+        return Ok(ClientLogin { mechanism: MechanismKind::External, ..ClientLogin::default() });
+    }
     let mechanism =
         any_mechanism(&name).map_err(|why| format!("sasl.mechanism = {}: {why}", redact(&name)))?;
     if mechanism == MechanismKind::Gssapi {

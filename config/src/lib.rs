@@ -22,6 +22,7 @@ pub mod dirs;
 pub mod docs;
 pub mod file_kind;
 pub mod hardware;
+pub mod initial_users;
 pub mod kerberos;
 pub mod keys;
 pub mod limits;

@@ -18,6 +18,7 @@ use crate::connections::ListenerLimits;
 use crate::dynamic::BrokerScope;
 use crate::error::{ConfigError, Origin, Problem};
 use crate::group_limits;
+use crate::initial_users::{self, InitialUser};
 use crate::kerberos::{self, ONLY_AT_START};
 use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig, TierSettings};
 use crate::layer::{Inert, Layers, Static};
@@ -432,6 +433,14 @@ impl Config {
     #[must_use]
     pub fn initial_users(&self) -> &[ClientLogin] {
         &self.inner.start.initial_users
+    }
+
+    /// The SCRAM users with which a new cluster begins, from `odradek.initial.users`.
+    #[must_use]
+    pub fn initial_credentials(&self) -> Vec<InitialUser> {
+        let text =
+            keys::broker_key(initial_users::KEY).and_then(|it| self.layers().effective(it).text());
+        text.and_then(|text| initial_users::read(&text)).unwrap_or_default()
     }
 
     /// Where a static value was set; `None` if it was not.

@@ -15,10 +15,12 @@ pub enum MechanismKind {
     OAuthBearer,
     /// Kerberos (RFC 4752).
     Gssapi,
+    /// The certificate of the TLS connection (RFC 4422). Only nodes use it, so no listener lists it.
+    External,
 }
 
 impl MechanismKind {
-    /// All supported mechanisms.
+    /// The mechanisms that a listener can offer to clients.
     pub const ALL: [Self; 5] =
         [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer, Self::Gssapi];
 
@@ -31,11 +33,12 @@ impl MechanismKind {
             Self::ScramSha512 => "SCRAM-SHA-512",
             Self::OAuthBearer => "OAUTHBEARER",
             Self::Gssapi => "GSSAPI",
+            Self::External => "EXTERNAL",
         }
     }
 }
 
-/// The Java class name of the login module for this mechanism.
+/// The Java class name of the login module for this mechanism. EXTERNAL has none.
 #[must_use]
 pub fn module_of(mechanism: MechanismKind) -> &'static str {
     match mechanism {
@@ -47,6 +50,7 @@ pub fn module_of(mechanism: MechanismKind) -> &'static str {
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
         }
         MechanismKind::Gssapi => "com.sun.security.auth.module.Krb5LoginModule",
+        MechanismKind::External => "",
     }
 }
 

@@ -191,7 +191,7 @@ fn hide_from(text: &str, start: Option<usize>) -> String {
 const URL_SUFFIXES: [&str; 2] = [".url", ".endpoint"];
 
 /// The suffixes of secret keys, for both brokers and clients.
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 23] = [
     "password",
     "passphrase",
     "jaas.config",
@@ -206,6 +206,7 @@ const NAMES: [&str; 22] = [
     "admin.token",
     "auth.token",
     "user.info",
+    "initial.users",
     "access.key.id",
     "secret.access.key",
     "session.token",

@@ -3,13 +3,14 @@
 
 use lean::SortedMap;
 
-use crate::client::{ClientSecurity, ClientTls};
+use crate::client::{ClientLogin, ClientSecurity, ClientTls};
 use crate::error::{LoadError, Origin};
 use crate::keys;
 use crate::layer::Layers;
 use crate::listener::{Listener, ListenerSecurity};
 use crate::listener_settings::PerListenerSettings;
 pub use crate::location::StoreLocation;
+use crate::sasl::MechanismKind;
 use crate::secret::Secret;
 use crate::value::{self, Value};
 
@@ -30,6 +31,8 @@ pub struct Tls {
     pub cipher_suites: Vec<String>,
     /// `ssl.principal.mapping.rules`.
     pub mapping_rules: String,
+    /// `odradek.node.subject`, if nodes may log in here by their certificates.
+    pub node_subject: Option<String>,
 }
 
 /// Looks up the TLS keys for one listener.
@@ -96,6 +99,13 @@ fn read(
              signs them"
         )));
     }
+    let node_subject = reader.node_subject();
+    if node_subject.is_some() && trusted.is_none() {
+        return Err(fail(format!(
+            "the listener {name} has {NODE_SUBJECT}, but no trust store: set \
+             ssl.truststore.location to the CA that signs the nodes' certificates"
+        )));
+    }
     let (protocols, obsolete) = reader.protocols();
     if protocols.is_empty() {
         return Err(fail(format!(
@@ -112,6 +122,7 @@ fn read(
         protocols,
         cipher_suites: reader.list("ssl.cipher.suites"),
         mapping_rules: reader.text("ssl.principal.mapping.rules").unwrap_or_default(),
+        node_subject,
     }))
 }
 
@@ -136,6 +147,7 @@ pub(crate) fn outgoing(
         checks_names: reader.checks_names(),
     });
     let login = match listener.security.is_sasl() {
+        true if mechanism == MechanismKind::External.name() => Some(reader.certificate_login()?),
         true => of_listeners.own_login(&listener.name, mechanism, layers)?,
         false => None,
     };
@@ -151,6 +163,23 @@ impl Reader<'_> {
 
     fn trusted(&self) -> Option<StoreLocation> {
         self.store(&TRUSTSTORE, self.text(TRUSTSTORE.inline))
+    }
+
+    fn node_subject(&self) -> Option<String> {
+        self.text(NODE_SUBJECT).filter(|_| self.listener.security == ListenerSecurity::SaslSsl)
+    }
+
+    /// How this node logs in by EXTERNAL at the same listener of other nodes.
+    fn certificate_login(&self) -> Result<ClientLogin, LoadError> {
+        let user = self.node_subject().filter(|_| self.identity().is_some()).ok_or_else(|| {
+            let message = format!(
+                "this node logs in by EXTERNAL on the listener {}, which therefore needs the \
+                 protocol SASL_SSL, ssl.keystore.location and {NODE_SUBJECT}",
+                self.listener.name
+            );
+            LoadError::new(Origin::Default, message)
+        })?;
+        Ok(ClientLogin { mechanism: MechanismKind::External, user, ..ClientLogin::default() })
     }
 
     /// The listed TLS versions: the supported ones, and the obsolete ones. As in Kafka, an empty
@@ -257,6 +286,8 @@ pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
 pub const CONSOLE_LISTENER: &str = "ODRADEK_CONSOLE";
 /// The same for the schema registry.
 pub const REGISTRY_LISTENER: &str = "ODRADEK_REGISTRY";
+/// The key that says which certificates are those of nodes.
+pub const NODE_SUBJECT: &str = "odradek.node.subject";
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const NAMES: &str = "ssl.endpoint.identification.algorithm";
 /// Keys that can also be set for one listener.
@@ -276,6 +307,7 @@ pub(crate) const KEYS: &[&str] = &[
     "ssl.cipher.suites",
     NAMES,
     "ssl.principal.mapping.rules",
+    NODE_SUBJECT,
 ];
 
 #[cfg(test)]
@@ -320,6 +352,23 @@ mod tests {
         assert!(error.contains("set ssl.keystore.key"), "{error}");
         let sets = ["ssl.keystore.location=/a", "ssl.client.auth=requested"];
         assert!(load(&sets).expect_err("rejected").contains("set ssl.truststore.location"));
+    }
+
+    #[test]
+    fn a_login_by_certificate_needs_tls_a_subject_and_a_trust_store() {
+        let all = [
+            "ssl.keystore.location=/a",
+            "sasl.mechanism.inter.broker.protocol=EXTERNAL",
+            "inter.broker.listener.name=SASL_SSL",
+            "odradek.node.subject=OU=nodes",
+            "ssl.truststore.location=/b",
+        ];
+        let config = load(&all).expect("valid");
+        let login = config.to_brokers().login.as_ref().expect("it logs in");
+        assert_eq!((login.mechanism, &*login.user), (MechanismKind::External, "OU=nodes"));
+        assert_eq!(config.tls("SSL").expect("it has TLS").node_subject, None);
+        assert!(load(&all[..4]).expect_err("rejected").contains("but no trust store"));
+        assert!(load(&all[..3]).expect_err("rejected").contains("and odradek.node.subject"));
     }
 
     #[test]

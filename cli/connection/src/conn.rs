@@ -180,8 +180,7 @@ impl Conn {
                     checked.context("the broker rejects the OAuth token, and its log says why")?;
                 }
                 None if may_need_plain => checked.context(
-                    "the name or password is wrong, or the user needs --sasl-mechanism PLAIN, as \
-                     the admin of `odradek secure` does",
+                    "the name or password is wrong, or the user needs --sasl-mechanism PLAIN",
                 )?,
                 None => checked?,
             }

@@ -65,6 +65,7 @@ mod restart_time;
 mod same_responses;
 mod secure;
 mod secure_nodes;
+mod secure_rotation;
 mod share_consumers;
 mod start_up;
 mod status;

@@ -17,7 +17,7 @@ use crate::support::process::{self, Finished};
 const LIMIT: Duration = Duration::from_secs(60);
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
-fn odradek(arguments: &[&str], password: Option<&str>, input: &str) -> Finished {
+pub(crate) fn odradek(arguments: &[&str], password: Option<&str>, input: &str) -> Finished {
     let mut command = Command::new(binary());
     command.args(arguments).env_remove("ODRADEK_PASSWORD");
     if let Some(password) = password {
@@ -63,7 +63,7 @@ fn a_new_user_has_a_safe_broker_at_once() {
     alice(&["produce", "secret"], "x\n").expect_failure();
     let wrong = odradek(&[&["topic", "list"], &as_alice[..]].concat(), Some("his"), "");
     let said = wrong.expect_failure();
-    assert!(said.contains("cannot log in") && said.contains("--sasl-mechanism PLAIN"), "{said}");
+    assert!(said.contains("cannot log in") && said.contains("invalid credentials"), "{said}");
     let stranger = odradek(&["topic", "list", "--bootstrap-server", &server], None, "");
     assert!(stranger.expect_failure().contains("if it wants TLS, give --ca FILE, or set"));
 
@@ -134,7 +134,7 @@ fn is_measured(dir: &Path, server: &str, admin: &str) {
 
 /// The settings that `odradek secure` wrote for a node. All nodes share one machine here, so each
 /// listens only on its own address.
-fn settings_of(dir: &Path, node: &str) -> Vec<String> {
+pub(crate) fn settings_of(dir: &Path, node: &str) -> Vec<String> {
     let text = fs::read_to_string(dir.join(format!("{node}.properties"))).expect("made");
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let own = |line: &str| match line.starts_with("listeners=") {
@@ -234,7 +234,7 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     assert!(said.contains("may have this node's former cluster"), "{said}");
 }
 
-/// The node has the admin's password and trusts the cluster's CA, but another CA has signed its own
+/// The node has the cluster's settings and trusts the cluster's CA, but another CA has signed its own
 /// certificate.
 fn does_not_join_with_a_foreign_certificate(dir: &Path, node: &str) {
     let home = broker::home();

@@ -42,7 +42,8 @@ fn settings(dir: &Path, ports: &Ports, place: usize) -> Vec<String> {
         format!("listener.name.guarded.plain.sasl.jaas.config={LOGIN}"),
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
         "allow.everyone.if.no.acl.found=true".to_owned(),
-        "super.users=User:node;User:CN=node1;User:CN=node2;User:CN=node3".to_owned(),
+        "ssl.principal.mapping.rules=RULE:^CN=node.,OU=.*$/node/".to_owned(),
+        "super.users=User:node".to_owned(),
     ]
 }
 
@@ -77,7 +78,9 @@ fn a_cluster_turns_to_tls_while_it_serves() {
     let open = ways(&ports, "OUTSIDE", "OPEN,GUARDED", 2);
     let guarded = ways(&ports, "INSIDE", "GUARDED,OPEN", 3);
     let start = |place| {
-        let settings = [settings(&dir, &ports, place), open.to_vec()].concat();
+        // The first voters have no logins, and no ACL can admit them yet.
+        let first = vec!["super.users=User:node;User:ANONYMOUS".to_owned()];
+        let settings = [settings(&dir, &ports, place), open.to_vec(), first].concat();
         thread::spawn(move || own(broker::home(), &settings))
     };
     let starting: Vec<_> = (0..3).map(start).collect();

@@ -87,11 +87,11 @@ keys! {
             "Alternative to `inter.broker.listener.name`: brokers connect to each other on the \
              listener that is named after this protocol.";
         "sasl.mechanism.inter.broker.protocol" sasl_mechanism_inter_broker_protocol: Text = "GSSAPI",
-            one_of(&["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]), fixed,
+            one_of(&["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "EXTERNAL"]), fixed,
             "SASL mechanism that this broker uses to authenticate to other brokers, if their \
-             listener uses SASL.";
+             listener uses SASL. EXTERNAL is a login by certificate; see `odradek.node.subject`.";
         "sasl.mechanism.controller.protocol" sasl_mechanism_controller_protocol: Text = "GSSAPI",
-            one_of(&["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]), fixed,
+            one_of(&["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "EXTERNAL"]), fixed,
             "SASL mechanism that this node uses to authenticate to controllers, if their \
              listener uses SASL. The user is the `username` in that listener's \
              `sasl.jaas.config`.";

@@ -2,6 +2,7 @@
 //! end up in a struct that could be printed.
 
 use super::keys;
+use crate::initial_users;
 
 keys! {
     /// TLS keys.
@@ -48,6 +49,19 @@ keys! {
             "Rules that map a certificate's subject to a user name, as \
              `RULE:pattern/replacement/`, optionally followed by L or U for lower or upper case. \
              The first matching rule applies. DEFAULT uses the subject unchanged.";
+    }
+
+    "The nodes' identity and the first users" {
+        "odradek.node.subject": OptText, fixed, example("OU=nodes"),
+            "The end of the subject of the nodes' certificates. On a SASL_SSL listener, a peer with \
+             such a certificate from a trusted CA can log in by EXTERNAL, as the user whose name is \
+             this value. It can also be set for one listener.";
+        "odradek.initial.users": Password, checked(initial_users::check, initial_users::FORM), fixed,
+            example("admin:SCRAM-SHA-256:4096:00:\
+                0000000000000000000000000000000000000000000000000000000000000000:\
+                0000000000000000000000000000000000000000000000000000000000000000"),
+            "The SCRAM users with which a new cluster begins, as `odradek secure` writes them. It \
+             holds no password, and has no effect once the cluster exists.";
     }
 
     "Access to metrics" {

@@ -75,7 +75,7 @@ pub enum BootError {
         /// What is wrong with a key or trust store.
         reason: String,
     },
-    /// A listener would admit logins that it must not.
+    /// The node would admit or serve clients that it must not.
     #[error("{0}")]
     Logins(String),
     /// The metadata log, or a file beside it, cannot be used.

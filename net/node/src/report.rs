@@ -90,19 +90,6 @@ pub(crate) fn stopped() {
     logging::info!("the node has shut down cleanly");
 }
 
-/// Warns about ACLs in the metadata that this node does not enforce.
-pub(crate) fn unapplied(config: &Config, image: &Image) {
-    let acls = image.acls().len();
-    if acls > 0 && config.authorizer_class_name.is_empty() {
-        logging::warn!(
-            acls,
-            "the metadata has ACLs, which are not applied: anyone who reaches a listener may do \
-             everything; set authorizer.class.name to apply them"
-        );
-    }
-    super::principals::warn_of_mistakes(config, image);
-}
-
 /// Warns if the other voters would not find this controller. That is no error, because the port may be
 /// forwarded.
 pub(crate) fn own_voter_entry(config: &Config) {

@@ -128,6 +128,7 @@ impl Controller {
 
     pub(super) fn check_acl(&self, acl: &NewAcl, was_stored: bool) -> Result<(), Rejection> {
         acl.check()?;
+        super::enforcement::check_first_acl(&self.image)?;
         if !was_stored && !self.image.acls().hold(acl) {
             acl.check_group()?;
         }

@@ -19,6 +19,9 @@ use super::{Controller, Decision};
 use crate::features::DEFAULTS_PREFIX;
 use crate::image::{Broker, ConfigMap, ConfigResource, Endpoint, Image, LevelRange};
 
+/// The features in the registration of a broker or a controller.
+pub(super) type Features = SortedMap<Arc<str>, LevelRange>;
+
 /// The settings of all registered brokers.
 #[derive(Debug)]
 pub struct Agreement {
@@ -80,6 +83,12 @@ pub fn listed_defaults(config: &Config) -> (String, LevelRange) {
     });
     let name = format!("{DEFAULTS_PREFIX}{}", listed.collect::<Vec<_>>().join(";"));
     (name, LevelRange { min: 0, max: 0 })
+}
+
+/// A static default in the features of a registration, if the node has listed it.
+pub(super) fn listed<'a>(features: &'a Features, key: &str) -> Option<&'a str> {
+    let all = features.keys().find_map(|name| name.strip_prefix(DEFAULTS_PREFIX))?;
+    all.split(';').find_map(|it| it.strip_prefix(key)?.strip_prefix('='))
 }
 
 /// Whether a broker is a newcomer that differs from the other brokers.
@@ -213,13 +222,11 @@ impl Agreement {
 
 impl Settings {
     fn of(image: &Image, broker: &Arc<Broker>) -> Self {
-        let listed = broker.features.keys().find_map(|name| name.strip_prefix(DEFAULTS_PREFIX));
         let layers = [ConfigResource::broker(broker.id), ConfigResource::cluster_default()];
         let layers = layers.map(|resource| image.configs().get(&resource));
         let values = KEYS.iter().map(|(key, ..)| {
             let dynamic = layers.iter().flatten().find_map(|it| it.get(*key)).map(String::as_str);
-            let fixed =
-                || listed?.split(';').find_map(|it| it.strip_prefix(*key)?.strip_prefix('='));
+            let fixed = || listed(&broker.features, key);
             Some(Value { text: normalized(dynamic.or_else(fixed)?), is_dynamic: dynamic.is_some() })
         });
         let is_newcomer = Note::AwaitsShare(broker.id).is_set(image);
@@ -325,8 +332,11 @@ pub const LISTENERS: &str = "listeners";
 /// The same for a listener that the broker has advertised before, so that clients may depend on it.
 pub const LOST_LISTENER: &str = "advertised.listeners";
 
-/// The broker keys that decide which records are accepted and how long they stay, each with its topic key.
-const KEYS: [(&str, Option<&str>, Keeps); 13] = [
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+pub(super) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// The broker keys that decide which records are accepted, how long they stay and who gets them, each with its topic key.
+const KEYS: [(&str, Option<&str>, Keeps); 15] = [
     ("log.cleanup.policy", Some("cleanup.policy"), Keeps::Common),
     ("log.retention.ms", Some("retention.ms"), Keeps::Higher),
     ("log.retention.bytes", Some("retention.bytes"), Keeps::Higher),
@@ -344,4 +354,6 @@ const KEYS: [(&str, Option<&str>, Keeps); 13] = [
     ("min.insync.replicas", Some("min.insync.replicas"), Keeps::Neither),
     ("odradek.durability", Some("odradek.durability"), Keeps::Neither),
     ("offsets.retention.minutes", None, Keeps::Neither),
+    (AUTHORIZER, None, Keeps::Neither),
+    (ALLOW_EVERYONE, None, Keeps::Neither),
 ];

@@ -35,6 +35,7 @@ pub mod delete;
 pub mod directories;
 pub mod elect;
 mod elr;
+pub mod enforcement;
 mod handover;
 pub mod heartbeat;
 pub mod isr;

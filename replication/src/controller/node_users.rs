@@ -1,5 +1,5 @@
 //! Which PLAIN users are nodes. A JAAS file does not say so, and therefore each node names its own user in its
-//! registration. Nodes of Kafka and of earlier releases name none.
+//! registration. Kafka's nodes name none.
 
 use config::Config;
 use config::logins::MechanismKind;
@@ -16,19 +16,14 @@ pub fn listed_user(config: &Config) -> Option<(String, LevelRange)> {
     Some((format!("{PLAIN_USER_PREFIX}{user}"), LevelRange { min: 0, max: 0 }))
 }
 
-/// Whether `user` may be a node's user. That is so if a registered node logs in as it, if some node does not name its
-/// user, or if no node is registered yet.
+/// Whether a registered node logs in as `user`.
 #[must_use]
-pub fn may_be_node(image: &Image, user: &str) -> bool {
+pub fn is_of_node(image: &Image, user: &str) -> bool {
     // Removed controllers are skipped, because below `metadata.version` 33 their registrations cannot be deleted.
     let controllers = image.controllers().iter().filter(|it| !leave::is_gone(image, it.id));
     let brokers = image.brokers().iter().map(|it| &it.features);
-    let mut nodes = brokers.chain(controllers.map(|it| &it.features)).peekable();
-    nodes.peek().is_none()
-        || nodes.any(|features| {
-            let listed = features.keys().find_map(|name| name.strip_prefix(PLAIN_USER_PREFIX));
-            listed.is_none_or(|listed| listed == user)
-        })
+    let nodes = brokers.chain(controllers.map(|it| &it.features));
+    nodes.flat_map(|it| it.keys()).any(|name| name.strip_prefix(PLAIN_USER_PREFIX) == Some(user))
 }
 
 #[cfg(test)]
@@ -38,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_user_may_be_a_node_until_all_nodes_name_theirs() {
+    fn only_a_user_that_a_node_names_is_a_node() {
         let mut image = Image::default();
         let mut register = |broker_id, user: Option<&str>| {
             let feature = |user| BrokerFeature {
@@ -48,12 +43,11 @@ mod tests {
             let features = user.into_iter().map(feature).collect();
             let record = RegisterBrokerRecord { broker_id, features, ..Default::default() };
             image.replay(&record.into()).expect("a registration");
-            ["n1", "n2", "eve"].map(|user| may_be_node(&image, user))
+            ["n1", "n2", "eve"].map(|user| is_of_node(&image, user))
         };
-        assert_eq!(register(2, None), [true; 3]);
-        assert_eq!(register(1, Some("n1")), [true; 3], "broker 2 is not upgraded yet");
+        assert_eq!(register(2, None), [false; 3]);
+        assert_eq!(register(1, Some("n1")), [true, false, false], "broker 2 runs Kafka");
         assert_eq!(register(2, Some("n2")), [true, true, false]);
         assert_eq!(register(2, Some("")), [true, false, false], "it has turned to Kerberos");
-        assert_eq!(register(2, None), [true; 3], "it has gone back to an earlier release");
     }
 }

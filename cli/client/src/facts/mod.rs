@@ -7,6 +7,7 @@
 mod kafka;
 pub mod moving;
 mod queues;
+pub mod static_user;
 
 use std::any::Any;
 use std::sync::mpsc;

@@ -50,7 +50,7 @@ pub(crate) use self::schema::{DecodeArgs, EncodeArgs};
 pub use self::schema::{ImportArgs, RegistryArgs, SchemaCommand, SchemaFile};
 pub use self::scrub::ScrubArgs;
 pub(crate) use self::security::AclAction;
-pub use self::security::{AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub use self::security::{AclCommand, CaStep, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub use self::status::{Nodes, ReportArgs, StatusArgs, TopArgs};
 pub use self::tier::{PurgeArgs, RestoreArgs, TierCommand, TierJob, UndeleteArgs};
 pub use self::txn::TxnCommand;

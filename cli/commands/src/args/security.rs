@@ -46,6 +46,36 @@ Example:
         #[arg(long)]
         port: Option<u16>,
     },
+    /// Give the admin a new random password, and write it into admin.properties. The command logs in
+    /// with the CA's key, so it also works if the old password is lost.
+    Admin {
+        /// The directory that `odradek secure init` created.
+        dir: PathBuf,
+    },
+    /// Replace the certificate authority (CA) of a running cluster, in three steps and without a
+    /// restart.
+    Ca {
+        /// The directory that `odradek secure init` created.
+        dir: PathBuf,
+        step: CaStep,
+    },
+    /// Take the admin's password out of the settings that version 0.3 wrote. Each run writes the
+    /// nodes' files for the next of three rolling restarts.
+    Upgrade {
+        /// The directory that `odradek secure init` created, with each node's present settings.
+        dir: PathBuf,
+    },
+}
+
+/// A step in the replacement of a CA.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum CaStep {
+    /// Create a new CA, and add it to ca.pem.
+    Add,
+    /// Sign the certificates of the nodes and the admin with the new CA.
+    Switch,
+    /// Remove the old CA from ca.pem.
+    Drop,
 }
 
 #[derive(Debug, Subcommand)]

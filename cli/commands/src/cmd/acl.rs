@@ -7,9 +7,10 @@ use client::acl_words::{
 };
 use client::acls::{self, Acl};
 use client::cluster::Cluster;
+use client::facts::static_user;
 use client::{principal, users};
 use lean::SortedSet;
-use operations::words::{printable, quoted};
+use operations::words::{printable, quoted, some};
 use serde_json::{Value, json};
 use wire::error_code::ErrorCode;
 
@@ -63,6 +64,7 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
             let entries = to_add(&rule, DENY)?;
             let cluster = &mut rule.bootstrap.connect()?;
             acls::add(cluster, &entries)?;
+            check_not_super_user(cluster, principal::user(&rule.name))?;
             println!("{} may not do that any more.", rule.name);
             note_unknown_user(cluster, principal::user(&rule.name));
         }
@@ -116,6 +118,29 @@ fn as_json(acl: &Acl) -> Value {
         "resource_name": acl.resource_name, "is_prefix": acl.pattern_type == PREFIXED,
         "host": acl.host,
     })
+}
+
+/// No ACL binds a super user. The denial stays, because it applies once the user is no longer one.
+fn check_not_super_user(cluster: &mut Cluster, user: &str) -> Result<()> {
+    if user == "*" {
+        eprintln!("odradek: note: the denial does not apply to the users in super.users");
+        return Ok(());
+    }
+    let (found, user) = (static_user::find(cluster, user), printable(user));
+    if !found.super_at.is_empty() {
+        bail!(
+            "the denial is stored, but {user} is a super user of broker {} and may still do \
+             everything; remove User:{user} from super.users, and restart one node at a time",
+            some(&found.super_at)
+        );
+    }
+    if !found.unknown_at.is_empty() {
+        eprintln!(
+            "odradek: note: broker {} does not say whether {user} is a super user, whom no denial binds",
+            some(&found.unknown_at)
+        );
+    }
+    Ok(())
 }
 
 /// The name may be misspelt. That is no error, because the cluster knows only the users with a password.

@@ -37,6 +37,7 @@ impl Https {
             protocols: vec!["TLSv1.2".to_owned(), "TLSv1.3".to_owned()],
             cipher_suites: Vec::new(),
             mapping_rules: String::new(),
+            node_subject: None,
         })
     }
 

@@ -17,7 +17,7 @@ use net_core::conn::read::Frame;
 use net_core::conn::reply::Reply;
 use net_core::core::Serve;
 use net_metadata::controller::link::CONTROLLER;
-use replication::controller::node_users::may_be_node;
+use replication::controller::node_users::is_of_node;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
@@ -94,11 +94,11 @@ fn possible_client(cx: &Cx) -> Option<String> {
 }
 
 /// Denies the request, whatever the ACLs allow, if no registered node logs in as `user`. The check runs for each
-/// request and not at the login, because it takes effect only once every node is upgraded and names its user.
+/// request and not at the login, because nodes come and go, and the metadata may not be loaded at the login.
 async fn check_is_registered(cx: &Cx, user: &str) -> Result<(), ErrorCode> {
     let code = match metadata_state(cx).await {
-        AclState::Loaded if may_be_node(&cx.image(), user) => return Ok(()),
-        AclState::InLog { image, log: OwnLog::Kept } if may_be_node(&image, user) => return Ok(()),
+        AclState::Loaded if is_of_node(&cx.image(), user) => return Ok(()),
+        AclState::InLog { image, log: OwnLog::Kept } if is_of_node(&image, user) => return Ok(()),
         AclState::Loaded => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         AclState::InLog { .. } => NOT_LOADED,
         AclState::Unread => return Err(NOT_LOADED),
@@ -134,8 +134,9 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
         if *log == OwnLog::Empty && cx.core.log_limits.denials.pass(cx.core.rt.now()).is_some() {
             logging::warn!(
                 "this controller has started with an empty metadata log. Until it has fetched the \
-                 ACLs, allow.everyone.if.no.acl.found admits only its own user as a node. If a new \
-                 cluster does not start, add the users of all controllers to super.users"
+                 ACLs, allow.everyone.if.no.acl.found admits only its own login as a node, and no \
+                 peer without one. If a new cluster does not start, add the users of all \
+                 controllers to super.users"
             );
         }
     }

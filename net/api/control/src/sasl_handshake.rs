@@ -3,7 +3,7 @@
 //! After v0 the SASL messages come as raw frames, after v1 in SaslAuthenticate requests. Runs on
 //! the connection's core.
 
-use config::logins::{Logins, Mechanism};
+use config::logins::{Logins, Mechanism, MechanismKind};
 use net_core::calls::login::Exchange;
 use net_core::conn::reply::{Reply, RequestError};
 use wire::error_code::ErrorCode;
@@ -15,7 +15,7 @@ pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply 
     let Some(logins) = cx.listener().logins.clone() else {
         return build_response(cx, ErrorCode::ILLEGAL_SASL_STATE, &[]);
     };
-    let mechanism = offered(&logins, request.mechanism);
+    let mechanism = offered(&logins, request.mechanism).or_else(|| of_nodes(cx, request.mechanism));
     {
         let mut identity = cx.conn.identity.borrow_mut();
         let login = identity.login.as_mut().expect("a listener with logins has one");
@@ -44,6 +44,13 @@ pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply 
 /// The mechanism of this name, if the listener offers it.
 fn offered(logins: &Logins, name: &str) -> Option<Mechanism> {
     logins.mechanisms.iter().find(|mechanism| mechanism.kind.name() == name).copied()
+}
+
+/// The login of nodes by their certificates. Clients cannot use it, so it is not among the names that they get.
+fn of_nodes(cx: &Cx, name: &str) -> Option<Mechanism> {
+    let kind = MechanismKind::External;
+    let is_offered = cx.listener().tls.as_ref().is_some_and(|it| it.admits_nodes);
+    (is_offered && name == kind.name()).then_some(Mechanism { kind, session_max_ms: 0 })
 }
 
 fn build_response(cx: &Cx, error: ErrorCode, mechanisms: &[&str]) -> Reply {

@@ -153,7 +153,7 @@ impl Cx {
     /// Whether the principal has CLUSTER_ACTION according to `acls`, instead of the loaded ACLs.
     ///
     /// If the metadata log may lack ACLs, `allow.everyone.if.no.acl.found` does not apply. The voters of a
-    /// new cluster must reach each other, so with an empty log it still applies to the node's own user.
+    /// new cluster must reach each other, so with an empty log it still applies to the node's own login.
     pub fn is_node_by(&self, acls: &Acls, log: OwnLog) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
         self.evaluate(|_, requester| {

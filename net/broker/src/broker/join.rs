@@ -23,7 +23,7 @@ use net_metadata::quorum::UnprovenReason;
 use net_metadata::quorum::replay::RemovedTopics;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::kept::Deleted;
-use replication::controller::{agreement, node_users};
+use replication::controller::{agreement, enforcement, node_users};
 use replication::fact::Fact;
 use replication::features::{
     GUARDED_TIERS, KEEPS_DELETED, SERVES_ALL_GROUPS, SERVES_MIRRORS, SERVES_REGISTRY, SERVES_TIERS,
@@ -47,7 +47,11 @@ impl Broker {
         let (core, id) = (&self.core, self.core.node.id);
         self.removal().map_or(Ok(()), Err)?;
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
+        let enforces = || enforcement::check_node(&core.node.config, &self.replica.image());
+        enforces().map_err(BootError::Logins)?;
         self.enter(dirs, self.previous_epoch(dirs).await).await?;
+        // The first ACL may have come just before the registration, which keeps later ones out.
+        enforces().map_err(BootError::Logins)?;
         let since = self.replica.take_removed();
         self.keep_deleted().await;
         self.clear_deleted(removed).await;

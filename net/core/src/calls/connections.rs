@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
@@ -10,6 +11,7 @@ use engine::rt::{Instant, StreamHandoff};
 use security::oauth::Groups;
 use security::tls::rustls::Error;
 use security::tls::rustls::client::UnbufferedClientConnection;
+use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::rustls::server::UnbufferedServerConnection;
 
 use super::login::Login;
@@ -80,6 +82,16 @@ pub struct Identity {
     pub broker: Option<BrokerIdAndEpoch>,
     /// The connection's usage when it last moved to another core.
     pub moved_with: Option<Box<Usage>>,
+    /// The peer's certificates, on a listener at which nodes log in by them.
+    pub chain: Option<Box<PeerChain>>,
+}
+
+/// The certificates that a peer has sent. The handshake has shown only that it has the first one's key.
+#[derive(Clone, Debug)]
+pub struct PeerChain {
+    pub certificates: Arc<[CertificateDer<'static>]>,
+    /// If the peer has logged in by them: the generation of the listener's stores that last accepted them.
+    pub accepted_in: Option<u64>,
 }
 
 /// What a connection has done since it was accepted.

@@ -43,6 +43,9 @@ pub enum CloseReason {
     /// The peer's certificate maps to no principal.
     #[error("has a certificate of {0}, which no rule of ssl.principal.mapping.rules matches")]
     Nobody(String),
+    /// The certificate by which a node has logged in is no longer trusted.
+    #[error("logged in by a certificate that the changed trust store rejects: {0}")]
+    Untrusted(String),
     /// A request was rejected by closing the connection.
     #[error("{0}")]
     Rejected(#[from] RequestError),
@@ -83,6 +86,7 @@ impl CloseReason {
             | Self::SlowHandshake
             | Self::SlowLogin(_)
             | Self::Nobody(_)
+            | Self::Untrusted(_)
             | Self::Adoption(_)
             | Self::Rejected(_) => Severity::Notable,
             Self::Panicked(_) => Severity::Defect,

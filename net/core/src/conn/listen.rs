@@ -116,6 +116,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         moves: 0,
         broker: None,
         moved_with: None,
+        chain: None,
     };
     let core_move = ConnectionCoreMove {
         stream,

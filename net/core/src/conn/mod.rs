@@ -21,6 +21,7 @@ pub mod listen;
 pub mod loans;
 pub mod memory;
 pub mod misdirected;
+pub mod node_logins;
 pub mod read;
 pub mod reply;
 mod request_waker;

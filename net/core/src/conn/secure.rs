@@ -16,7 +16,7 @@ use security::tls::rustls::Error;
 use super::close::CloseReason;
 use super::listen::is_exempt;
 use super::socket::{Socket, TlsHandshakeError, TlsSocket};
-use super::{Conn, ConnCore};
+use super::{Conn, ConnCore, node_logins};
 use crate::calls::connections::Principal;
 use crate::core::Core;
 use crate::core::audit::{Actor, Line, Resource};
@@ -36,11 +36,14 @@ pub(super) async fn secure(
     let protocol = listener.security.name();
     let secured = Box::pin(shake_hands(core, conn, stream, certificates, protocol)).await;
     let secured = secured.inspect_err(|why| audit(core, conn, Some(why)))?;
+    if certificates.admits_nodes {
+        conn.identity.borrow_mut().chain = node_logins::kept(secured.certificates());
+    }
     // With SASL, the principal comes from the SASL exchange instead.
     if listener.security == ListenerSecurity::Ssl
-        && let Some(certificate) = secured.certificate()
+        && let Some(certificate) = secured.certificates().first()
     {
-        let subject = describe(&certificate).map_or_else(String::new, |it| it.subject);
+        let subject = describe(certificate).map_or_else(String::new, |it| it.subject);
         let name = certificates.rules.apply(&subject).ok_or(CloseReason::Nobody(subject));
         let name = name.inspect_err(|why| audit(core, conn, Some(why)))?;
         conn.identity.borrow_mut().principal = Principal::user(&name);

@@ -214,11 +214,11 @@ impl TlsSocket {
         Self { stream, session: RefCell::new(session), buffer }
     }
 
-    /// The client's own certificate, if it has one.
-    pub(super) fn certificate(&self) -> Option<CertificateDer<'static>> {
+    /// The certificates that the client has sent, its own first.
+    pub(super) fn certificates(&self) -> Vec<CertificateDer<'static>> {
         let session = self.session.borrow();
-        let chain = session.state().peer_certificates()?;
-        chain.first().map(|certificate| certificate.clone().into_owned())
+        let chain = session.state().peer_certificates().unwrap_or_default();
+        chain.iter().map(|certificate| certificate.clone().into_owned()).collect()
     }
 
     /// Runs the TLS handshake. `check` inspects the first bytes received.

@@ -27,6 +27,7 @@ async fn check_timeouts(core: &ConnCore) {
         for (_, watch) in core.watches.borrow().iter() {
             watch.tick(timeouts, wanted);
         }
+        super::node_logins::end_untrusted(core);
         if ticks.is_multiple_of(IDLE_CHECK_TICKS) {
             end_idle_fetch_watches(core);
         }

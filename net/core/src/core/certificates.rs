@@ -2,6 +2,7 @@
 //! get the new certificate within seconds; existing connections keep theirs.
 
 use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +11,7 @@ use config::tls::{StoreLocation, Tls};
 use security::client::{ClientOptions, Security, load_identity, load_trusted, trust_warnings};
 use security::tls::rustls::ServerConfig;
 use security::tls::rustls::pki_types::CertificateDer;
-use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
+use security::tls::{Certificate, ClientAuth, NodeTrust, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
 use super::log_limit::Incidents;
@@ -25,6 +26,10 @@ pub struct Certificates {
     pub rules: PrincipalRules,
     /// The TLS configuration for new connections. The lock is held only briefly.
     current: Mutex<Loaded>,
+    /// Whether nodes may log in here by their certificates.
+    pub admits_nodes: bool,
+    /// How often the stores have been read again.
+    reloads: AtomicU64,
     pub expiry: Expiry,
     seen: Seen,
 }
@@ -34,6 +39,9 @@ struct Loaded {
     config: Arc<ServerConfig>,
     /// The certificates of both stores.
     public: Vec<CertificateDer<'static>>,
+    nodes: Option<Arc<NodeTrust>>,
+    /// Why other nodes with the same settings would not take the listener's own certificate for a node's.
+    own_mistake: Option<String>,
 }
 
 impl Certificates {
@@ -46,9 +54,10 @@ impl Certificates {
         let expiry = Expiry::default();
         expiry.set(certificate);
         expiry.log(listener);
-        warn_of_trust(listener, settings);
-        let listener = listener.to_owned();
-        Ok(Self { listener, rules, current: Mutex::new(loaded), expiry, seen })
+        warn_of_trust(listener, settings, &loaded);
+        let (listener, admits_nodes) = (listener.to_owned(), loaded.nodes.is_some());
+        let (current, reloads) = (Mutex::new(loaded), AtomicU64::new(0));
+        Ok(Self { listener, rules, current, admits_nodes, reloads, expiry, seen })
     }
 
     /// The TLS configuration for a new connection.
@@ -59,6 +68,23 @@ impl Certificates {
     /// The certificates that the listener presents now, and those that it trusts.
     pub fn public(&self) -> Vec<CertificateDer<'static>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).public.clone()
+    }
+
+    /// The nodes' user name if the chain is a node's by the present trust store, or else why it is not.
+    pub fn node_user(&self, chain: &[CertificateDer<'_>]) -> Result<String, String> {
+        let nodes = self.current.lock().unwrap_or_else(PoisonError::into_inner).nodes.clone();
+        nodes.ok_or("the listener has no odradek.node.subject")?.user_of(chain).map(str::to_owned)
+    }
+
+    /// Whether the listener's own certificate is that of a node.
+    pub fn is_of_node(&self) -> bool {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        self.admits_nodes && current.own_mistake.is_none()
+    }
+
+    /// Changes after the stores have changed.
+    pub fn generation(&self) -> u64 {
+        self.reloads.load(Ordering::Acquire)
     }
 
     /// Reloads the keystore and truststore if they have changed, and warns if the certificate
@@ -74,9 +100,10 @@ impl Certificates {
         let listener = &self.listener;
         match read(settings) {
             Ok((loaded, certificate)) => {
-                warn_of_trust(listener, settings);
+                warn_of_trust(listener, settings, &loaded);
                 self.expiry.set(certificate);
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+                self.reloads.fetch_add(1, Ordering::Release);
             }
             Err(error) => logging::error!(
                 listener,
@@ -86,7 +113,10 @@ impl Certificates {
     }
 }
 
-fn warn_of_trust(listener: &str, settings: &Tls) {
+fn warn_of_trust(listener: &str, settings: &Tls, loaded: &Loaded) {
+    if let Some(why) = &loaded.own_mistake {
+        logging::warn!(listener, "this node cannot log in at others by its certificate: {why}");
+    }
     for warning in settings.trusted.iter().flat_map(trust_warnings) {
         logging::warn!(listener, "in the trust store, {warning}");
     }
@@ -208,19 +238,23 @@ fn read(settings: &Tls) -> Result<(Loaded, Option<Certificate>), String> {
         return Err(format!("the certificate of {} has expired; renew it", expired.subject));
     }
     let public = identity.chain.iter().chain(&trusted).cloned().collect();
+    let nodes = settings.node_subject.as_ref().map(|it| NodeTrust::new(trusted.clone(), it));
+    let nodes = nodes.transpose()?.map(Arc::new);
+    let own_mistake = nodes.as_ref().and_then(|it| it.user_of(&identity.chain).err());
     let options = ServerOptions {
         identity,
         trusted,
         client_auth: match &*settings.client_auth {
             "required" => ClientAuth::Required,
             "requested" => ClientAuth::Requested,
+            _ if nodes.is_some() => ClientAuth::Unverified,
             _ => ClientAuth::None,
         },
         protocols: &settings.protocols,
         cipher_suites: &settings.cipher_suites,
     };
     let config = Arc::new(options.build().map_err(|error| error.to_string())?);
-    Ok((Loaded { config, public }, certificate))
+    Ok((Loaded { config, public, nodes, own_mistake }, certificate))
 }
 
 /// The client certificate that this node presents to other nodes. Blocks.

@@ -8,7 +8,7 @@ use crate::calls::connections::Principal;
 
 impl Node {
     /// The principal that this node's own controller listener would give to the node. `None` if it has no such
-    /// listener, no rule gives it a name, or it has no token yet.
+    /// listener, no rule gives it a name, or it has no token yet. Nor does `User:ANONYMOUS` count, which every peer is.
     pub fn own_principal(&self) -> Option<Principal> {
         let name = self.config.controller_listener_name();
         let mut listeners = self.controller_listeners.iter();
@@ -16,10 +16,9 @@ impl Node {
         let outgoing = &self.outgoing.to_controllers;
         let Some(login) = &self.config.to_controllers().login else {
             let asks = self.config.tls(&listener.name).is_some_and(|it| it.client_auth != "none");
-            return match listener.tls.as_ref().zip(outgoing.expiry.subject()).filter(|_| asks) {
-                Some((tls, subject)) => Some(Principal::user(&tls.rules.apply(&subject)?)),
-                None => Some(Principal::anonymous()),
-            };
+            let (tls, subject) =
+                listener.tls.as_ref().zip(outgoing.expiry.subject()).filter(|_| asks)?;
+            return Some(Principal::user(&tls.rules.apply(&subject)?));
         };
         let user = match login.mechanism {
             MechanismKind::Gssapi => listener.kerberos.as_ref()?.user_of(&login.user)?,

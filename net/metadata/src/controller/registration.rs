@@ -7,14 +7,17 @@ use std::time::Duration;
 use net_core::peer::PeerError;
 use replication::backoff::Backoff;
 use replication::controller::activate::RegisterController;
+use replication::controller::enforcement;
 use wire::error_code::ErrorCode;
 use wire::msg::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, Feature, Listener,
 };
 
+use crate::boot_error::BootError;
 use crate::quorum::MetadataReplica;
 
-/// Registers this controller whenever the metadata lacks its incarnation id, until the node stops.
+/// Registers this controller whenever the metadata lacks its incarnation id, until the node stops. Stops a node that
+/// would not enforce the cluster's ACLs, because it could become the active controller.
 pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
     let core = &replica.core;
     // Begin with short pauses: tools show no address for this controller until it has registered.
@@ -22,6 +25,15 @@ pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
     while !core.is_draining() {
         core.rt.sleep(backoff.pause()).await;
         backoff.grow();
+        let check =
+            || replica.committed(|it| enforcement::check_node(&core.node.config, it.image()));
+        if check().is_err() {
+            // Older metadata proves nothing: the ACLs may have been deleted since.
+            if let (Ok(()), Err(why)) = (replica.catch_up().await, check()) {
+                return replica.stop_node(BootError::Logins(why));
+            }
+            continue;
+        }
         let known = replica.committed(|loader| {
             let image = loader.image();
             let controller = image.controllers().get(own.id);

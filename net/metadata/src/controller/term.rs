@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use net_core::core::node::{endpoints, supported_features};
 use replication::controller::activate::RegisterController;
-use replication::controller::node_users;
+use replication::controller::{agreement, node_users};
 use replication::features::{KEEPS_DELETED, SERVES_MIRRORS};
 use replication::image::LevelRange;
 use replication::quorum::format::bootstrap_levels;
@@ -48,8 +48,7 @@ impl ActivationContext {
             }
             read => read?,
         };
-        let users = replica.core.node.config.initial_users().iter();
-        let users = users.map(|login| initial_users::record(&replica.core.rt, login));
+        let users = initial_users::records(&replica.core.rt, &replica.core.node.config);
         let bootstrap = bootstrap.into_iter().chain(users).collect();
         let lost = Rc::<FastFencing>::default();
         let reach = fast_fencing::reach(Rc::clone(replica), Rc::clone(&lost));
@@ -68,7 +67,8 @@ impl ActivationContext {
         let node = &self.replica.core.node;
         let mirrors = (SERVES_MIRRORS.to_owned(), LevelRange { min: 0, max: 1 });
         let keeps = (KEEPS_DELETED.to_owned(), mirrors.1);
-        let own = [mirrors, keeps].into_iter().chain(node_users::listed_user(&node.config));
+        let own = [mirrors, keeps, agreement::listed_defaults(&node.config)];
+        let own = own.into_iter().chain(node_users::listed_user(&node.config));
         RegisterController {
             id: node.id,
             incarnation: self.incarnation,

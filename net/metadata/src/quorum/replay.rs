@@ -80,6 +80,11 @@ impl ReplayedMetadata {
         (written_ms > 0 && !self.is_only_formatted()).then_some(written_ms)
     }
 
+    /// The metadata at the end of the log, committed or not.
+    pub fn image(&self) -> &Image {
+        self.loader.image()
+    }
+
     /// Whether no node has run on this log since it was formatted.
     pub fn is_only_formatted(&self) -> bool {
         self.quorum.election.is_none() && self.end() == Offset::ZERO

@@ -167,7 +167,7 @@ async fn lead(
     let Some(roles) = unless_stopped(begun)? else { return Ok(()) };
     acls::mark_when_loaded(&roles.replica);
     open(&core.node.config, &listeners)?;
-    crate::report::unapplied(&core.config(), &core.image());
+    crate::principals::warn_of_mistakes(&core.config(), &core.image());
     crate::report::shared_addresses(core.node.id, &core.image());
     let done = match purpose {
         Purpose::Serve {

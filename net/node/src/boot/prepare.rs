@@ -17,6 +17,7 @@ use net_metadata::controller::check;
 use net_metadata::controller::duplicate::StartingNode;
 use net_metadata::dirs::{Dirs, FoundDirs, Workers, controllers, metadata};
 use net_metadata::quorum::replay::{CheckedMetadata, ReplayedMetadata};
+use replication::controller::enforcement;
 use wire::plant::PlantedBug;
 
 use super::handle::MemoryProbe;
@@ -88,6 +89,9 @@ async fn take_directories(
 ) -> Result<(Dirs, CheckedMetadata), BootError> {
     let mut found = FoundDirs::inspect(rt, config, workers).await?;
     let checked = check::check(rt, config, listening, &found).await?;
+    if let Some(replayed) = &checked.replayed {
+        enforcement::check_node(config, replayed.image()).map_err(BootError::Logins)?;
+    }
     let is_voter = config.roles().controller && !config.voters().is_empty();
     if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
         let requesting = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));

@@ -4,6 +4,7 @@
 //! `service`, `histories`, `placement`, `tier`, `budgets`, `failed_replicas`, `mirrors` and `warnings` each judge
 //! their part, and `screen` and `json` show the result. `advice` knows which commands a fix may offer.
 
+mod admin_password;
 mod advice;
 pub mod budgets;
 mod expiry;

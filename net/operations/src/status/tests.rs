@@ -1,5 +1,6 @@
 //! The verdict on made-up clusters.
 
+mod admin_password;
 mod advice;
 mod audit_log;
 mod budgets;

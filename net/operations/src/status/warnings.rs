@@ -24,6 +24,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         problems.extend(controller_users(facts));
         problems.extend(audit_log(facts));
     }
+    problems.extend(super::admin_password::problem(survey));
     problems.extend(registry(survey));
     problems.extend(lost_schemas(survey));
     problems.extend(older_leaders(survey));

@@ -119,6 +119,7 @@ impl<'a> Exchange<'a> {
             MechanismKind::ScramSha256 => scram(Hash::Sha256),
             MechanismKind::ScramSha512 => scram(Hash::Sha512),
             MechanismKind::OAuthBearer => Self::with_token(login, password),
+            MechanismKind::External => (Self::Once, Vec::new()),
             _ => (Self::Once, format!("\0{user}\0{password}").into_bytes()),
         }
     }

@@ -5,6 +5,7 @@ mod algorithms;
 mod der;
 mod identity;
 mod mapping;
+mod nodes;
 mod p521;
 mod pattern;
 mod principal_check;
@@ -26,6 +27,7 @@ pub use rustls;
 pub use self::identity::Identity;
 pub(crate) use self::mapping::{Case, JavaRegex, replace, translate_replacement};
 pub use self::mapping::{PrincipalRules, WrongRule};
+pub use self::nodes::NodeTrust;
 pub use self::principal_check::principal_mistake;
 pub use self::rejection::explain;
 pub(crate) use self::store::trust_warnings;
@@ -45,6 +47,9 @@ pub enum ClientAuth {
     Requested,
     /// A client certificate is required.
     Required,
+    /// A client certificate is optional, and the handshake proves only that the client has its key. It means
+    /// nothing until [`NodeTrust`] has checked it, so a client is not rejected for a certificate that it need not have.
+    Unverified,
 }
 
 /// A server's TLS settings.
@@ -95,7 +100,7 @@ impl ServerOptions<'_> {
             ClientAuth::None => builder.with_no_client_auth(),
             auth => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
                 trust: Trust::new(self.trusted).map_err(TlsError::Trust)?,
-                is_required: auth == ClientAuth::Required,
+                auth,
             })),
         };
         let identity = self.identity.into_resolver().map_err(TlsError::Identity)?;

@@ -15,7 +15,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
 
 use super::version_1::{Relabeled, parsable};
-use super::{describe, p521, provider, rejection};
+use super::{ClientAuth, describe, p521, provider, rejection};
 
 /// The content of a trust store.
 #[derive(Debug)]
@@ -210,12 +210,12 @@ pub(crate) use verify_signatures_by_trust;
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub(super) trust: Trust,
-    pub(super) is_required: bool,
+    pub(super) auth: ClientAuth,
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_required
+        self.auth == ClientAuth::Required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -228,7 +228,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, KeyUsage::client_auth(), now)?;
+        if self.auth != ClientAuth::Unverified {
+            self.trust.verify(end_entity, intermediates, KeyUsage::client_auth(), now)?;
+        }
         Ok(ClientCertVerified::assertion())
     }
 

@@ -122,6 +122,15 @@ wire! {
         lag_of_group: Option<String> [0.., tag 0] = None,
         /// A node that rejects the receiver as its leader reports that here. It needs CLUSTER_ACTION.
         conflicts: Vec<HistoryConflict> [0.., tag 1],
+        /// The user whose `static_user` is wanted. It needs ALTER on the cluster.
+        user: Option<String> [0.., tag 20] = None,
+    }
+
+    /// What a node's settings say about one user. No request can change that.
+    struct StaticUser {
+        is_super_user: bool,
+        /// The listeners at which the user has a PLAIN password.
+        plain_listeners: Vec<String>,
     }
 
     /// An offset in a partition.
@@ -191,6 +200,8 @@ wire! {
         mirrors: Vec<MirrorFacts> [0.., tag 17],
         /// Sent whichever sections are requested. Null if the logs may have producers of a third cluster.
         skipped_producer_ids: Option<SkippedProducerIds> [0.., tag 30] = None,
+        /// The response to the request's `user`.
+        static_user: Option<StaticUser> [0.., tag 40] = None,
     }
 
     /// How busy a node is. Rates cover the last 5 to 10 seconds. Totals count from the node's start, so two
@@ -398,6 +409,8 @@ wire! {
         /// The node rejects changes, because too many lines of the audit log wait.
         is_audit_full: bool [0.., tag 10],
         signing_key_failures: Vec<SigningKeyFailure> [0.., tag 12],
+        /// The round of `odradek secure upgrade` that the node needs next, or 0 if it needs none.
+        secure_round: i8 [0.., tag 20] = -1,
         /// How far `clock_ms` is ahead of the time by which data expires, or −1 if the node has not checked it.
         clock_ahead_ms: i64 [0.., tag 24],
         /// That is so because a running clock has jumped, and not because of a downtime.

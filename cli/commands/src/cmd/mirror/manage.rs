@@ -123,8 +123,8 @@ pub(super) fn alter(args: &AlterMirrorArgs) -> Result<()> {
     Ok(())
 }
 
-/// Warns if the mirror copies ACLs to a cluster without an authorizer. That is not an error, because an operator may
-/// copy the ACLs before switching the authorizer on.
+/// Warns if the mirror copies ACLs to a cluster without an authorizer. That is not an error, because the mirror
+/// copies them once the authorizer is on.
 fn warn_of_idle_acls(cluster: &mut Cluster, settings: &[MirrorSetting]) {
     let copies_acls = |it: &MirrorSetting| {
         it.key == key::ACLS_INCLUDE && it.value.as_ref().is_some_and(|it| !it.is_empty())
@@ -135,7 +135,7 @@ fn warn_of_idle_acls(cluster: &mut Cluster, settings: &[MirrorSetting]) {
             .is_err_and(|it| code_of(&it) == ErrorCode::SECURITY_DISABLED)
     {
         eprintln!(
-            "odradek: this cluster has no authorizer, so the copied ACLs have no effect, and every client \
+            "odradek: this cluster has no authorizer, so no ACL is copied, and every client \
              may read the copies. Set authorizer.class.name on all its nodes"
         );
     }

@@ -18,6 +18,7 @@ use client::facts;
 use config::listener::{host_port, is_loopback, parse_server};
 use lean::{SortedMap, SortedSet};
 
+use super::directory::escaped;
 use super::settings::{self, Files};
 
 /// A node of the running cluster.
@@ -39,10 +40,14 @@ pub(super) const ROUNDS: u8 = 3;
 /// The name of the new controller listener, which must differ from the old one's.
 const CONTROLLER: &str = "CONTROLLER_SSL";
 
+/// The way into the cluster while it has no logins.
+pub(super) fn access(server: &str) -> Access {
+    Access { servers: server.to_owned(), client_id: "odradek-cli".to_owned(), ..Access::default() }
+}
+
 /// Reads the nodes' settings, and chooses their new ports from `port` on.
 pub(super) fn inspect(server: &str, port: u16) -> Result<Vec<Node>> {
-    let (servers, client_id) = (server.to_owned(), "odradek-cli".to_owned());
-    let access = Access { servers, client_id, ..Access::default() };
+    let access = access(server);
     let survey = facts::survey(&access, 0, Duration::from_secs(10))?;
     let mut cluster = Cluster::connect(access)?;
     let mut nodes = Vec::new();
@@ -148,7 +153,7 @@ impl Node {
             self.id
         );
         for (key, value) in set {
-            let _ = writeln!(text, "{key}={}", settings::escaped(&value));
+            let _ = writeln!(text, "{key}={}", escaped(&value));
         }
         let anonymous = if round < ROUNDS { ";User:ANONYMOUS" } else { "" };
         text + &settings::security(files, anonymous)
@@ -236,7 +241,7 @@ mod tests {
     }
 
     fn config(node: &Node, round: u8, all: &[Node]) -> config::Config {
-        let files = Files { dir: Path::new("/etc"), node: &node.host, password: "pw" };
+        let files = Files { dir: Path::new("/etc"), node: &node.host, subject: "OU=n" };
         let home = tempfile::tempdir().expect("a directory");
         let file = home.path().join("node.properties");
         std::fs::write(&file, node.settings(round, all, &files)).expect("written");

@@ -1,26 +1,31 @@
-//! `odradek secure …`: creates all files for a broker with TLS and authentication.
+//! `odradek secure …`: creates all files for a cluster with TLS and logins, and replaces its secrets.
+//!
+//! The admin is a SCRAM user, and nodes log in by their certificates, so no node's file holds a password.
 
+mod admin;
 mod adopt;
+mod authority;
+mod certificates;
+mod directory;
 mod settings;
+mod upgrade;
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
+use client::cluster::Cluster;
 use client::executor::note;
 use config::listener::host_port;
 use lean::SortedSet;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
-};
 use security::client::random_text;
-use security::tls::{StoreError, read_identity, read_trusted};
 
+use self::certificates::{Authority, new_authority, new_subject};
+use self::directory::Directory;
 use self::settings::{Files, Place};
+use super::user::set_password;
 use crate::args::SecureCommand;
 
 /// Runs one of the secure commands.
@@ -29,25 +34,21 @@ pub(crate) fn run(command: SecureCommand) -> Result<()> {
         SecureCommand::Init { dir, adopt: Some(server), port, .. } => adopt(&dir, &server, port),
         SecureCommand::Init { dir, nodes, port, .. } => init(&dir, nodes, port),
         SecureCommand::Node { dir, nodes, port } => {
-            let dir = whole(&dir)?;
-            let password = password(&dir)?;
-            nodes.iter().try_for_each(|node| {
-                let (place, usual) = settings::next_place(&dir)?;
-                add(&dir, node, port.or(usual).unwrap_or(PORT), &password, &place)
-            })
+            nodes.iter().try_for_each(|name| node(&Directory::read(&dir)?, name, port))
         }
+        SecureCommand::Admin { dir } => admin::run(&Directory::read(&dir)?),
+        SecureCommand::Ca { dir, step } => authority::run(&Directory::read(&dir)?, step),
+        SecureCommand::Upgrade { dir } => upgrade::run(&Directory::read(&dir)?),
     }
 }
 
-/// Creates the directory with a CA and the admin's settings. Returns its absolute path, and the
-/// admin's password.
-fn found(dir: &Path) -> Result<(PathBuf, String)> {
+/// Creates the directory with a CA and the admin's settings. Returns its absolute path.
+fn found(dir: &Path, password: &str) -> Result<(PathBuf, Authority)> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let dir = whole(dir)?;
-    let key = new_key()?;
-    let authority = authority()?.self_signed(&key)?;
+    let dir = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
+    let new = new_authority()?;
     // Write the CA key first. That fails if the file exists, so an existing CA is never overwritten.
-    match write(&dir.join(CA_KEY), &key.serialize_pem(), true) {
+    match write(&dir.join(CA_KEY), &new.key, true) {
         Err(error) if is_there(&error) => bail!(
             "{} has a certificate authority; `odradek secure node` makes certificates for more nodes, \
              and another cluster needs another directory",
@@ -55,15 +56,13 @@ fn found(dir: &Path) -> Result<(PathBuf, String)> {
         ),
         outcome => outcome?,
     }
-    write(&dir.join(CA), &authority.pem(), true)?;
+    write(&dir.join(CA), &new.certificate, true)?;
     // Every client needs the CA's certificate, and it holds no secret.
     fs::set_permissions(dir.join(CA), Permissions::from_mode(0o644))?;
-    let password = random_text();
-    let (own_key, issuer) = (new_key()?, Issuer::from_ca_cert_der(authority.der(), key)?);
-    let own = admin_certificate()?.signed_by(&own_key, &issuer)?;
-    let admin = settings::admin(&dir.join(CA), &password, &own_key.serialize_pem(), &own.pem());
-    write(&dir.join(ADMIN), &admin, true)?;
-    Ok((dir, password))
+    let authority = Authority::read(&dir, CA_KEY)?;
+    let admin = settings::admin(&dir, password, &authority.for_admin()?);
+    write(&admin.path, &admin.text, true)?;
+    Ok((dir, authority))
 }
 
 fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
@@ -71,19 +70,24 @@ fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
     let first = nodes.first().context("the cluster has no broker")?;
     let hosts: SortedSet<&str> = nodes.iter().map(|node| &*node.host).collect();
     hosts.iter().try_for_each(|host| check(host))?;
-    let (dir, password) = found(dir)?;
-    hosts.iter().try_for_each(|host| certify(&dir, host))?;
+    let (password, subject) = (random_text(), new_subject());
+    let (dir, authority) = found(dir, &password)?;
+    hosts.iter().try_for_each(|host| authority.certify(&dir, host, Some(&subject)))?;
     for round in 1..=adopt::ROUNDS {
         let folder = dir.join(format!("round-{round}"));
         fs::create_dir_all(&folder)
             .with_context(|| format!("cannot create {}", folder.display()))?;
         for node in &nodes {
-            let files = Files { dir: &dir, node: &node.host, password: &password };
+            let files = Files { dir: &dir, node: &node.host, subject: &subject };
             let path = folder.join(format!("node-{}.properties", node.id));
             write(&path, &node.settings(round, &nodes, &files), false)?;
         }
     }
     let (admin, shown) = (dir.join(ADMIN), dir.display());
+    let created = Cluster::connect(adopt::access(server));
+    created.and_then(|mut cluster| set_password(&mut cluster, "admin", &password)).with_context(
+        || format!("cannot create the user admin; remove {shown}, and run this command again"),
+    )?;
     let secured = host_port(&first.host, first.port);
     println!(
         "\nGive each node its own files and ca.pem in the same place. Then restart one node after the other, in\n\
@@ -105,6 +109,10 @@ fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
         admin.display()
     );
     println!(
+        "\nThe admin's password was set without TLS, so replace it after round 3:\n\n  \
+         odradek secure admin {shown}"
+    );
+    println!(
         "\nClients need {}. {CA_KEY} can sign new certificates, so keep it off the brokers.",
         dir.join(CA).display()
     );
@@ -117,9 +125,11 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
     }
     nodes.iter().try_for_each(|node| check(node))?;
     let places = settings::cluster(&nodes, port)?;
-    let (dir, password) = found(dir)?;
+    let (password, subject) = (random_text(), new_subject());
+    let (dir, authority) = found(dir, &password)?;
     for (node, place) in nodes.iter().zip(&places) {
-        add(&dir, node, port, &password, place)?;
+        authority.certify(&dir, node, Some(&subject))?;
+        add(&Files { dir: &dir, node, subject: &subject }, port, place, Some(&password))?;
     }
     let admin = dir.join(ADMIN);
     let admin = admin.display();
@@ -161,144 +171,60 @@ fn check(node: &str) -> Result<()> {
         "{node} is not a valid host name or address; give it without a port, and use --port for that"
     );
     ensure!(
-        !matches!(node, "ca" | "ca-key" | "admin"),
+        !matches!(node, "ca" | "ca-key" | "ca-key.next" | "admin"),
         "{node} is the name of another file in the directory"
     );
     Ok(())
 }
 
-/// Writes the certificate and settings of one node.
-fn add(dir: &Path, node: &str, port: u16, password: &str, place: &Place) -> Result<()> {
-    check(node)?;
-    certify(dir, node)?;
-    let settings = dir.join(format!("{node}.properties"));
-    let text = settings::server(&Files { dir, node, password }, port, place);
-    match write(&settings, &text, true) {
-        Err(error) if is_there(&error) => println!("{}: kept as it is", settings.display()),
+/// Renews a node's certificate, or writes the files of a new node.
+fn node(dir: &Directory, name: &str, port: Option<u16>) -> Result<()> {
+    check(name)?;
+    let authority = Authority::read(&dir.path, CA_KEY)?;
+    if dir.hosts().contains(name) {
+        return authority.certify(&dir.path, name, dir.subject().as_deref());
+    }
+    let (subject, (place, usual)) = (dir.upgraded_subject()?, settings::next_place(dir)?);
+    authority.certify(&dir.path, name, Some(&subject))?;
+    let password = settings::password(&dir.admin()?);
+    let files = Files { dir: &dir.path, node: name, subject: &subject };
+    add(&files, port.or(usual).unwrap_or(PORT), &place, password.as_deref())
+}
+
+/// Writes the settings of one node, unless it has some.
+fn add(files: &Files<'_>, port: u16, place: &Place, password: Option<&str>) -> Result<()> {
+    let (node, path) = (files.node, files.dir.join(format!("{}.properties", files.node)));
+    match write(&path, &settings::server(files, port, place, password), true) {
+        Err(error) if is_there(&error) => println!("{}: kept as it is", path.display()),
         outcome => {
             outcome?;
-            println!("{}: settings of {node}", settings.display());
+            println!("{}: settings of {node}", path.display());
         }
     }
     Ok(())
 }
 
-/// Reads the directory's CA.
-fn issuer(dir: &Path) -> Result<Issuer<'static, KeyPair>> {
-    let (ca_path, key_path) = (dir.join(CA), dir.join(CA_KEY));
-    let read =
-        |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let (ca, key) = (read(&ca_path)?, read(&key_path)?);
-    // Check the certificates alone first, so that an error names the right file and line.
-    read_trusted(&ca, None).with_context(|| ca_path.display().to_string())?;
-    let name = key_path.display();
-    let identity = match read_identity(&[key, ca].join(&b'\n'), None, None) {
-        Err(StoreError::NeedsPassword) => {
-            bail!("{name} is encrypted; decrypt it with openssl pkey -in {name}")
-        }
-        identity => identity.with_context(|| name.to_string())?,
-    };
-    let key = KeyPair::try_from(&identity.key).with_context(|| {
-        format!("{name}: only RSA, P-256, P-384 and Ed25519 keys can sign certificates")
-    })?;
-    Ok(Issuer::from_ca_cert_der(&identity.chain[0], key)?)
-}
-
-/// Writes or renews the certificate of one node.
-fn certify(dir: &Path, node: &str) -> Result<()> {
-    let issuer = issuer(dir)?;
-    let key = new_key()?;
-    let certificate = certificate(node)?.signed_by(&key, &issuer)?;
-    let pem = dir.join(format!("{node}.pem"));
-    // Replace the file atomically, because a running broker reloads it when it changes.
-    let next = dir.join(format!("{node}.pem.new"));
-    write(&next, &format!("{}{}", key.serialize_pem(), certificate.pem()), false)?;
-    // A service that runs as another user must be able to read the renewed file too.
-    if let Ok(old) = fs::metadata(&pem) {
+/// Creates or replaces a file atomically, because a running node reads its stores when they change.
+fn save(path: &Path, text: &str) -> Result<()> {
+    let next = path.with_added_extension("new");
+    write(&next, text, false)?;
+    // A service that runs as another user must be able to read the new file too.
+    if let Ok(old) = fs::metadata(path) {
         match chown(&next, Some(old.uid()), Some(old.gid())) {
             Ok(()) => fs::set_permissions(&next, old.permissions())?,
             Err(error) => note(&format!(
                 "warning: cannot keep the owner and group of {}: {error}. Only you can read it \
                  now, so give the broker access again",
-                pem.display()
+                path.display()
             )),
         }
     }
-    fs::rename(&next, &pem)?;
-    println!("{}: certificate and key of {node}, valid for two years", pem.display());
-    Ok(())
+    fs::rename(&next, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Generates a P-256 key, which is as strong as the TLS key exchange. With rcgen's default, P-384, a
-/// handshake costs several times as much.
-fn new_key() -> Result<KeyPair> {
-    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
-}
-
-fn authority() -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    named(&mut params, "Odradek CA");
-    for_days(&mut params, CA_DAYS);
-    Ok(params)
-}
-
-fn certificate(node: &str) -> Result<CertificateParams> {
-    let mut names: Vec<String> = vec![node.to_owned()];
-    // Add the loopback names, for clients on the node itself.
-    let own = ["localhost", "127.0.0.1", "::1"].iter().filter(|own| **own != node);
-    names.extend(own.map(|own| (*own).to_owned()));
-    let mut params = CertificateParams::new(names)?;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // Nodes also connect to each other as TLS clients.
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    params.use_authority_key_identifier_extension = true;
-    named(&mut params, node);
-    for_days(&mut params, NODE_DAYS);
-    Ok(params)
-}
-
-/// The admin's certificate serves no listener, so no node can run with it. Nothing renews it, so it lasts as
-/// the CA does.
-fn admin_certificate() -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    params.use_authority_key_identifier_extension = true;
-    named(&mut params, "admin");
-    for_days(&mut params, CA_DAYS);
-    Ok(params)
-}
-
-fn named(params: &mut CertificateParams, name: &str) {
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-}
-
-fn for_days(params: &mut CertificateParams, days: u64) {
-    let day = Duration::from_secs(24 * 3600);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let epoch = date_time_ymd(1970, 1, 1);
-    // Backdate by a day to allow for clock skew.
-    params.not_before = epoch + now.saturating_sub(day);
-    params.not_after = epoch + (now + day * u32::try_from(days).unwrap_or(u32::MAX));
-}
-
-/// Reads the admin's password, which the settings of a new node need.
-fn password(dir: &Path) -> Result<String> {
-    let path = dir.join(ADMIN);
-    let bytes = fs::read(&path).with_context(|| {
-        format!("cannot read {}; `odradek secure init` makes it", path.display())
-    })?;
-    let text = config::text::decode_or_latin1(&bytes);
-    let found = text.split_once("password=\"").and_then(|(_, rest)| rest.split_once('"'));
-    Ok(found.with_context(|| format!("{} has no password", path.display()))?.0.to_owned())
-}
-
-fn whole(dir: &Path) -> Result<PathBuf> {
-    dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))
+/// Replaces the key of the old CA with that of the new one.
+fn use_next_key(dir: &Path) -> Result<()> {
+    fs::rename(dir.join(NEXT_KEY), dir.join(CA_KEY)).context("cannot replace the CA's key")
 }
 
 /// Writes a file that only its owner can read. With `is_new`, fails if the file exists.
@@ -307,7 +233,8 @@ fn write(path: &Path, text: &str, is_new: bool) -> Result<()> {
     options.write(true).mode(0o600).create_new(is_new).create(true).truncate(!is_new);
     let file = options.open(path);
     let mut file = file.with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(file.write_all(text.as_bytes())?)
+    file.write_all(text.as_bytes())?;
+    Ok(file.sync_all()?)
 }
 
 fn is_there(error: &anyhow::Error) -> bool {
@@ -317,15 +244,21 @@ fn is_there(error: &anyhow::Error) -> bool {
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
+/// The key of a CA that `ca.pem` has already, but that signs nothing yet.
+const NEXT_KEY: &str = "ca-key.next.pem";
 const ADMIN: &str = "admin.properties";
 /// The default of `--port`.
 const PORT: u16 = 9093;
-const CA_DAYS: u64 = 3650;
-const NODE_DAYS: u64 = 730;
 
 #[cfg(test)]
 mod tests {
+    use security::tls::{NodeTrust, read_identity, read_trusted};
+
     use super::*;
+
+    fn certify(dir: &Path, name: &str) -> Result<()> {
+        node(&Directory::read(dir)?, name, None)
+    }
 
     #[test]
     fn what_is_made_fits_together_and_is_not_made_twice() {
@@ -346,9 +279,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o644);
         let again = init(&dir, nodes, 9093).expect_err("it is there").to_string();
         assert!(again.contains("secure node"), "{again}");
-        let dir = whole(&dir).expect("there");
-        let password = password(&dir).expect("the admin's");
-        add(&dir, "broker1.example", 9093, &password, &Place::Alone).expect("renewed");
+        certify(&dir, "broker1.example").expect("renewed");
         assert_ne!(read("broker1.example.pem"), first);
         for wrong in ["", "../x", "a b", "admin", "-x", "127.0.0.1:9093"] {
             assert!(check(wrong).is_err(), "{wrong}");
@@ -370,7 +301,7 @@ mod tests {
         run(SecureCommand::Node { dir: dir.to_owned(), nodes, port: None }).expect("added");
         assert!(read_identity(&fs::read(dir.join("b.pem")).expect("made"), None, None).is_ok());
 
-        fs::write(dir.join(CA_KEY), new_key().expect("a key").serialize_pem()).expect("writable");
+        fs::write(dir.join(CA_KEY), new_authority().expect("a CA").key).expect("writable");
         let error = format!("{:#}", certify(dir, "c").expect_err("another key"));
         assert!(error.contains("ca-key.pem: the private key belongs to another"), "{error}");
     }
@@ -388,6 +319,44 @@ mod tests {
         let new = fs::metadata(&pem).expect("renewed");
         assert_ne!(new.ino(), old.ino());
         assert_eq!((new.gid(), new.mode() & 0o777), (old.gid(), 0o640));
+    }
+
+    #[test]
+    fn only_nodes_have_a_certificate_that_is_a_login_and_none_has_the_password() {
+        let home = tempfile::tempdir().expect("a directory");
+        init(home.path(), vec!["a".to_owned(), "b".to_owned()], 9093).expect("made");
+        certify(home.path(), "a").expect("renewed");
+        certify(home.path(), "c").expect("added");
+        let dir = Directory::read(home.path()).expect("readable");
+        let (admin, subject) = (dir.admin().expect("made"), dir.subject().expect("named"));
+        let read = |name: &str| read_trusted(&fs::read(home.path().join(name)).expect(name), None);
+        let nodes = NodeTrust::new(read(CA).expect("a CA"), &subject).expect("valid");
+        for name in ["a.pem", "b.pem", "c.pem"] {
+            assert_eq!(nodes.user_of(&read(name).expect(name)), Ok(&*subject));
+        }
+        let own = admin.get("ssl.keystore.certificate.chain").expect("it has one");
+        assert!(nodes.user_of(&read_trusted(own.as_bytes(), None).expect("PEM")).is_err());
+        let password = settings::password(&admin).expect("it has one");
+        assert!(dir.nodes.iter().all(|it| !it.text.contains(&password)));
+        let begins = dir.nodes.iter().map(|it| it.get(config::initial_users::KEY).is_some());
+        assert_eq!(begins.collect::<Vec<_>>(), [true, false, false]);
+    }
+
+    #[test]
+    fn the_steps_of_a_new_ca_come_in_their_order() {
+        use crate::args::CaStep;
+
+        let home = tempfile::tempdir().expect("a directory");
+        init(home.path(), vec!["a".to_owned()], 9093).expect("made");
+        let step = |step| run(SecureCommand::Ca { dir: home.path().to_owned(), step });
+        let error = |it| step(it).expect_err("too early").to_string();
+        assert!(
+            error(CaStep::Switch).contains("add` first") && error(CaStep::Drop).contains("nothing")
+        );
+        (0..2).for_each(|_| step(CaStep::Add).expect("added once"));
+        let trusted = read_trusted(&fs::read(home.path().join(CA)).expect("there"), None);
+        assert_eq!(trusted.expect("two CAs").len(), 2);
+        assert!(error(CaStep::Drop).contains("switch` first"));
     }
 
     #[test]

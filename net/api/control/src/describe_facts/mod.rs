@@ -14,6 +14,7 @@ mod mirrors;
 mod older_leaders;
 mod past;
 mod replicas;
+mod users;
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -84,6 +85,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         dirs,
         ages_ms,
         skipped_producer_ids: cx.image().skipped_producer_ids(),
+        static_user: request.user.filter(|_| may_alter).map(|it| users::describe(&cx.core, &it)),
         ..DescribeFactsResponse::default()
     };
     add_mirrors(&viewer, &mut cores, &topics, &mut response).await;
@@ -425,6 +427,7 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         audit_stalled_ms: core.node.diagnostics.audit.stalled_ms(),
         is_audit_full: core.node.diagnostics.audit.is_full(),
         signing_key_failures: signing_key_failures(core),
+        secure_round: users::secure_round(core),
     }
 }
 

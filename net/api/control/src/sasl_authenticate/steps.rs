@@ -30,6 +30,7 @@ pub(super) async fn step(
             MechanismKind::ScramSha512 => challenge(cx, mechanism, Hash::Sha512, message).await,
             MechanismKind::OAuthBearer => bearer(cx, mechanism, message),
             MechanismKind::Gssapi => ticket(cx, mechanism, message).await,
+            MechanismKind::External => certificate(cx, mechanism),
             _ => plain(logins, mechanism, message),
         },
         Exchange::Challenged { mechanism, user, challenge, token, voucher } => {
@@ -90,6 +91,13 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
             Ok(Step::Challenge { exchange, message: INVALID_TOKEN.to_vec() })
         }
     }
+}
+
+/// EXTERNAL: checks that the connection's certificate is a node's. A name in the message changes nothing.
+fn certificate(cx: &Cx, mechanism: Mechanism) -> Result<Step, Failed> {
+    let user = net_core::conn::node_logins::log_in(&cx.core, &cx.conn);
+    let user = user.map_err(|why| Failed::new(String::new(), mechanism, &why))?;
+    Ok(Step::Done { known: Authenticated::new(user, mechanism, None), message: Vec::new() })
 }
 
 /// GSSAPI: checks the client's Kerberos ticket.

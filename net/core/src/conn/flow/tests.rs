@@ -143,6 +143,7 @@ async fn serve(core: Rc<ConnCore>, addr: SocketAddr, jobs: Vec<Job>) {
         moves: 0,
         broker: None,
         moved_with: None,
+        chain: None,
     };
     let conn = Conn::new(&core, identity);
     let mut flow = Flow {

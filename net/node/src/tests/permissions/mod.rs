@@ -4,6 +4,7 @@ mod added_listener;
 pub(super) mod audit;
 pub(super) mod cluster;
 mod dead_letters;
+mod enforcement;
 mod groups;
 mod kafka;
 mod mirrors;
