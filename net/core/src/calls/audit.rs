@@ -93,6 +93,11 @@ impl Actor {
         Self::new(None, &mut std::iter::empty(), address, "")
     }
 
+    /// Names the user and the address.
+    pub(crate) fn client(&self) -> String {
+        self.without_details().fields
+    }
+
     /// The same user and address, without groups and client id.
     pub(crate) fn without_details(&self) -> Self {
         let mut it = Self::at(self.address);
@@ -186,14 +191,33 @@ impl Line {
         })
     }
 
+    /// The parts of the line that announces this change. A dry run has none.
+    pub(crate) fn announcement(&self) -> Vec<String> {
+        match self.is_dry_run {
+            true => Vec::new(),
+            false => Self { outcome: Outcome::Begun, ..self.clone() }.parts(),
+        }
+    }
+
+    /// The share of `whole` that falls to the resources which may have been changed.
+    pub(crate) fn share_not_rejected(&self, whole: usize) -> usize {
+        let all = self.resources.iter().map(|it| it.outcome.unwrap_or(self.outcome));
+        let changed = all.filter(|it| !it.is_rejection()).count();
+        whole.saturating_mul(changed) / self.resources.len().max(1)
+    }
+
     /// The fields after the time and the node. A long list of resources is divided among several lines. Anybody
     /// can name resources that are rejected, so only the first of those are listed.
     pub(crate) fn parts(&self) -> Vec<String> {
-        let mut rejected_bytes = 0;
+        let (mut rejected_bytes, mut begun_bytes) = (0, 0);
         let is_listed = |it: &&Resource| {
-            let is_rejected = it.outcome.unwrap_or(self.outcome).is_rejection();
-            rejected_bytes += if is_rejected { it.fields.len() } else { 0 };
-            !is_rejected || rejected_bytes <= REJECTED_BYTES_MAX
+            let (bytes, limit) = match it.outcome.unwrap_or(self.outcome) {
+                Outcome::Begun => (&mut begun_bytes, BEGUN_BYTES_MAX),
+                outcome if outcome.is_rejection() => (&mut rejected_bytes, REJECTED_BYTES_MAX),
+                _ => return true,
+            };
+            *bytes += it.fields.len();
+            *bytes <= limit
         };
         let listed: Vec<_> = self.resources.iter().filter(is_listed).collect();
         let (mut parts, mut rest, overall) = (Vec::new(), listed.iter().copied(), self.overall());
@@ -338,6 +362,8 @@ const GROUPS_BYTES_MAX: usize = 1 << 10;
 const LIST_BYTES_MAX: usize = 16 << 10;
 const PART_BYTES: usize = 64 << 10;
 const REJECTED_BYTES_MAX: usize = 16 << 10;
+/// One request cannot fill the queue with resources that nothing has checked yet.
+const BEGUN_BYTES_MAX: usize = 2 << 20;
 const BRIEF_BYTES: usize = 1 << 10;
 
 #[cfg(test)]

@@ -25,17 +25,27 @@ pub struct PendingLine {
     log: AuditLog,
     /// `None` if the request has turned out to need no line.
     line: Option<Line>,
+    /// The size of the line that has announced the change.
+    announced_bytes: usize,
 }
 
 /// Why a change was not begun.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the audit log has not been written for {} s, or has {} MiB of lines waiting, so changes are \
-     rejected; check the disk of odradek.audit.log",
-    WAIT_MAX.as_secs(),
-    BYTES_MAX >> 20
-)]
-pub struct AuditLogFull;
+pub enum AuditLogFull {
+    #[error(
+        "the audit log has not been written for {} s, or has {} MiB of lines waiting, so changes are \
+         rejected; check the disk of odradek.audit.log",
+        WAIT_MAX.as_secs(),
+        BYTES_MAX >> 20
+    )]
+    Unwritable,
+    #[error(
+        "this user's changes that were rejected or have not ended have taken {} MiB of the audit log \
+         in this minute, which is the limit for one address; try again later",
+        UNEARNED_BYTES_MAX >> 20
+    )]
+    ForClient,
+}
 
 struct Shared {
     node: i32,
@@ -60,6 +70,8 @@ struct State {
     repeated_bytes: usize,
     /// How many of those bytes the clients at each address have caused.
     shares: SortedMap<Option<IpAddr>, usize>,
+    /// For each user and address, the bytes that have announced changes which were not made, or not yet.
+    unearned: SortedMap<String, usize>,
     metrics: AuditMetrics,
 }
 
@@ -100,7 +112,7 @@ impl AuditLog {
     /// Call this when a change is requested, and [`PendingLine::record`] before it is made.
     pub fn begin(&self, line: Line) -> Result<PendingLine, AuditLogFull> {
         self.admit(&line.actor, line.request)?;
-        Ok(PendingLine { log: self.clone(), line: Some(line) })
+        Ok(PendingLine { log: self.clone(), line: Some(line), announced_bytes: 0 })
     }
 
     /// Like [`Self::begin`], for a caller that passes its line to [`Self::write`] itself.
@@ -110,14 +122,20 @@ impl AuditLog {
         };
         shared.state().metrics.changes_rejected.inc();
         self.count(&Line { outcome: UNRECORDED, ..Line::new(actor.clone(), request, Vec::new()) });
-        Err(AuditLogFull)
+        Err(AuditLogFull::Unwritable)
     }
 
     /// Writes `line` with the outcome `begun`, and waits until it is on the disk. The change must not be made after
     /// an error. A shortage that ends in time only delays it.
     pub async fn record(&self, rt: &Rt, line: &Line) -> Result<(), AuditLogFull> {
-        let Some(shared) = self.0.as_ref().filter(|_| !line.is_dry_run) else { return Ok(()) };
-        let parts = Line { outcome: Outcome::Begun, ..line.clone() }.parts();
+        match self.is_on() {
+            true => self.write_and_wait(rt, line.announcement()).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn write_and_wait(&self, rt: &Rt, parts: Vec<String>) -> Result<(), AuditLogFull> {
+        let Some(shared) = self.0.as_ref().filter(|_| !parts.is_empty()) else { return Ok(()) };
         let end = {
             let mut state = shared.state();
             parts.iter().for_each(|fields| shared.push(&mut state, fields));
@@ -135,7 +153,7 @@ impl AuditLog {
             if state.is_overdue || rt.now() >= deadline {
                 state.is_overdue = true;
                 state.metrics.changes_rejected.inc();
-                return Err(AuditLogFull);
+                return Err(AuditLogFull::Unwritable);
             }
         }
     }
@@ -210,7 +228,7 @@ impl AuditLog {
         if !is_last && !state.has_room_for_all() {
             return;
         }
-        (state.repeated_bytes, state.shares) = Default::default();
+        (state.repeated_bytes, state.shares, state.unearned) = Default::default();
         for (fields, it) in std::mem::take(&mut state.repeated) {
             if it.counted > 0 {
                 let (count, since) = (it.counted, time(it.since_ms));
@@ -262,9 +280,30 @@ impl PendingLine {
     }
 
     /// See [`AuditLog::record`]. After an error the line says that the change has failed.
+    ///
+    /// A request that is going to be rejected is announced too. So each client has a limit on such lines, or it
+    /// could fill the disk, and so stop the changes of all others.
     pub async fn record(&mut self, rt: &Rt) -> Result<(), AuditLogFull> {
-        let log = self.log.clone();
-        log.record(rt, self.line()).await.inspect_err(|_| self.line().outcome = UNRECORDED)
+        let (log, parts) = (self.log.clone(), self.line().announcement());
+        let recorded = match self.charge(parts.iter().map(String::len).sum()) {
+            Ok(()) => log.write_and_wait(rt, parts).await,
+            Err(full) => Err(full),
+        };
+        recorded.inspect_err(|_| self.line().outcome = UNRECORDED)
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<(), AuditLogFull> {
+        let client = self.line().actor.client();
+        let Some(shared) = self.log.0.as_ref().filter(|_| bytes > 0) else { return Ok(()) };
+        let mut state = shared.state();
+        let before = state.unearned.get(&client).copied().unwrap_or_default();
+        if before >= UNEARNED_BYTES_MAX {
+            state.metrics.changes_rejected.inc();
+            return Err(AuditLogFull::ForClient);
+        }
+        state.unearned.insert(client, before + bytes);
+        self.announced_bytes = bytes;
+        Ok(())
     }
 
     /// Writes the line with this outcome.
@@ -282,6 +321,12 @@ impl Drop for PendingLine {
     fn drop(&mut self) {
         if let Some(line) = &self.line {
             self.log.write(line);
+            if let Some(shared) = self.log.0.as_ref().filter(|_| self.announced_bytes > 0) {
+                let earned = line.share_not_rejected(self.announced_bytes);
+                if let Some(unearned) = shared.state().unearned.get_mut(&line.actor.client()) {
+                    *unearned = unearned.saturating_sub(earned);
+                }
+            }
         }
     }
 }
@@ -362,6 +407,8 @@ fn time(unix_ms: i64) -> String {
 pub const UNRECORDED: Outcome = Outcome::Failed("AUDIT_LOG_FULL");
 /// How long a change waits for the disk. It is well below the clients' timeouts.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+/// What a client may have in [`State::unearned`]: a few thousand small requests.
+const UNEARNED_BYTES_MAX: usize = 1 << 20;
 const POLL_MIN: Duration = Duration::from_micros(500);
 const POLL_MAX: Duration = Duration::from_millis(16);
 /// Changes are rejected while the queue has so many bytes.
@@ -448,6 +495,23 @@ mod tests {
         take(&log);
         NOW_MS.set(99);
         assert_eq!(log.stalled_ms(), 0);
+    }
+
+    #[test]
+    fn a_client_has_a_limit_on_announcements_of_changes_that_are_not_made() {
+        let log = AuditLog::new(1, || 0);
+        let attempt = |user: &str, outcome: Outcome| {
+            let actor = Actor::stranger(user, [10, 0, 0, 1].into(), "");
+            let line = Line::new(actor, "DeleteTopics", vec![Resource::new("topic", "t")]);
+            let mut pending = log.begin(line).expect("there is room");
+            let charged = pending.charge(UNEARNED_BYTES_MAX / 4);
+            pending.end(outcome);
+            charged.is_ok()
+        };
+        assert_eq!((0..9).filter(|_| attempt("eve", Outcome::Denied(""))).count(), 4);
+        assert!((0..9).all(|_| attempt("admin", Outcome::Ok)));
+        log.end_counting(false);
+        assert!(attempt("eve", Outcome::Ok));
     }
 
     #[test]
