@@ -135,7 +135,8 @@ fn a_single_broker_of_0_3_gets_rid_of_its_password_and_its_ca() {
 #[test]
 fn the_first_password_of_the_admin_never_comes_back() {
     let site = Site::new(&["127.0.0.1"]);
-    let mut node = site.start(0, broker::home());
+    // The broker has run without logins before.
+    let mut node = site.start(0, Broker::own(&[]).stop_for_home());
     site.keep_login("first");
     let denied = site.admin("acl deny admin delete topic:keep", "").expect_failure();
     assert!(denied.contains("admin is a super user of broker 1"), "{denied}");

@@ -78,6 +78,7 @@ impl Controller {
         }
         let decision = controller.decide(records, ());
         features::check(controller.image.features())?;
+        let decision = decision.then(controller.create_initial_users());
         Ok((controller, decision))
     }
 

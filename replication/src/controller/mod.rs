@@ -38,6 +38,7 @@ mod elr;
 pub mod enforcement;
 mod handover;
 pub mod heartbeat;
+mod initial_users;
 pub mod isr;
 pub mod kept;
 pub mod leave;

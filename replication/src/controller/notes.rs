@@ -29,6 +29,8 @@ pub enum Note {
     UnprovenLeader,
     /// The highest id that the schema registry has issued, which must outlast a loss of its topic's records.
     HighestSchemaId,
+    /// The users of `odradek.initial.users` were created, so none of them comes back after its removal.
+    InitialUsers,
     /// The node was started with `--cluster` or `--join`. The value is its controller
     /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
@@ -75,7 +77,7 @@ impl Note {
     pub fn node(self) -> Option<BrokerId> {
         match self {
             Self::Joinable | Self::MinIsrChosen | Self::Recoveries | Self::UnprovenLeader => None,
-            Self::HighestSchemaId => None,
+            Self::HighestSchemaId | Self::InitialUsers => None,
             Self::Member(id)
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
@@ -112,6 +114,7 @@ impl Note {
             Self::Recoveries => "odradek.recoveries".to_owned(),
             Self::UnprovenLeader => "odradek.unproven.leader".to_owned(),
             Self::HighestSchemaId => "odradek.highest.schema.id".to_owned(),
+            Self::InitialUsers => "odradek.initial.users.created".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
@@ -136,7 +139,7 @@ impl Note {
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
         of_node
             .chain([Self::Joinable, Self::MinIsrChosen, Self::Recoveries, Self::UnprovenLeader])
-            .chain([Self::HighestSchemaId])
+            .chain([Self::HighestSchemaId, Self::InitialUsers])
             .find(|note| note.key() == key)
     }
 }

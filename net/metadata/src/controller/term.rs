@@ -48,7 +48,8 @@ impl ActivationContext {
             }
             read => read?,
         };
-        let users = initial_users::records(&replica.core.rt, &replica.core.node.config);
+        let users = replica.core.node.config.initial_users().iter();
+        let users = users.map(|login| initial_users::record(&replica.core.rt, login));
         let bootstrap = bootstrap.into_iter().chain(users).collect();
         let lost = Rc::<FastFencing>::default();
         let reach = fast_fencing::reach(Rc::clone(replica), Rc::clone(&lost));

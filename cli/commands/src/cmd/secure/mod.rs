@@ -186,9 +186,8 @@ fn node(dir: &Directory, name: &str, port: Option<u16>) -> Result<()> {
     }
     let (subject, (place, usual)) = (dir.upgraded_subject()?, settings::next_place(dir)?);
     authority.certify(&dir.path, name, Some(&subject))?;
-    let password = settings::password(&dir.admin()?);
     let files = Files { dir: &dir.path, node: name, subject: &subject };
-    add(&files, port.or(usual).unwrap_or(PORT), &place, password.as_deref())
+    add(&files, port.or(usual).unwrap_or(PORT), &place, None)
 }
 
 /// Writes the settings of one node, unless it has some.
@@ -336,8 +335,9 @@ mod tests {
         }
         let own = admin.get("ssl.keystore.certificate.chain").expect("it has one");
         assert!(nodes.user_of(&read_trusted(own.as_bytes(), None).expect("PEM")).is_err());
-        let password = settings::password(&admin).expect("it has one");
-        assert!(dir.nodes.iter().all(|it| !it.text.contains(&password)));
+        let login = config::client::read(|key| admin.get(key)).expect("valid").login;
+        let password = login.expect("it has one").password;
+        assert!(dir.nodes.iter().all(|it| !it.text.contains(password.reveal())));
         let begins = dir.nodes.iter().map(|it| it.get(config::initial_users::KEY).is_some());
         assert_eq!(begins.collect::<Vec<_>>(), [true, false, false]);
     }

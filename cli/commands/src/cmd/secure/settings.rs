@@ -119,7 +119,7 @@ pub(super) fn server(
     let begins = matches!(place, Place::Alone | Place::Joins { is_first: true, .. });
     let first_users = password.filter(|_| begins).map_or_else(String::new, |password| {
         format!(
-            "\n# A new cluster begins with the user admin. Nobody can log in with this line, and it has no effect later.\n\
+            "\n# This creates the user admin, only once for each cluster. Nobody can log in with this line.\n\
              {}={}\n",
             initial_users::KEY,
             initial_admin(password)
@@ -246,12 +246,6 @@ pub(super) fn set_login(admin: &mut Properties, password: &str) {
 pub(super) fn set_certificate(admin: &mut Properties, own: &Pair) {
     admin.set("ssl.keystore.key", Some(own.key.trim()));
     admin.set("ssl.keystore.certificate.chain", Some(own.certificate.trim()));
-}
-
-/// The password in the admin's file.
-pub(super) fn password(admin: &Properties) -> Option<String> {
-    let security = config::client::read(|key| admin.get(key)).ok()?;
-    Some(security.login?.password.reveal().to_owned()).filter(|it| !it.is_empty())
 }
 
 pub(super) const BY_CERTIFICATE: &str = "Nodes log in to each other by their certificates.";
