@@ -18,6 +18,8 @@ use super::Core;
 #[derive(Debug)]
 pub struct Clock {
     origin_ms: AtomicI64,
+    /// See [`ClockChecker::latest`].
+    latest_ms: AtomicI64,
     is_after_downtime: AtomicBool,
     is_unchecked: AtomicBool,
 }
@@ -25,13 +27,15 @@ pub struct Clock {
 impl Default for Clock {
     fn default() -> Self {
         let (is_after_downtime, is_unchecked) = (AtomicBool::new(false), AtomicBool::new(true));
-        Self { origin_ms: AtomicI64::new(UNSET), is_after_downtime, is_unchecked }
+        let (origin_ms, latest_ms) = (AtomicI64::new(UNSET), AtomicI64::new(UNSET));
+        Self { origin_ms, latest_ms, is_after_downtime, is_unchecked }
     }
 }
 
 impl Clock {
     pub fn set(&self, checker: &ClockChecker) {
         self.origin_ms.store(checker.checked, Ordering::Relaxed);
+        self.latest_ms.store(checker.latest, Ordering::Relaxed);
         self.is_after_downtime.store(checker.is_after_downtime(), Ordering::Relaxed);
         self.is_unchecked.store(checker.is_unchecked(), Ordering::Relaxed);
     }
@@ -55,10 +59,12 @@ impl Clock {
         wall_ms.min(self.checked_ms(rt.now(), wall_ms))
     }
 
-    /// The time from which a retention counts: the later of the two. An earlier one would end the retention
+    /// The time from which a retention counts: the latest that the node knows. An earlier one would end the retention
     /// too soon, once the clock is corrected.
     pub fn stamp_ms(&self, now: Instant, wall_ms: i64) -> i64 {
-        wall_ms.max(self.checked_ms(now, wall_ms))
+        let stamp_ms = wall_ms.max(self.checked_ms(now, wall_ms));
+        let latest_ms = self.latest_ms.load(Ordering::Relaxed).saturating_add(monotonic_ms(now));
+        if is_ahead(latest_ms, stamp_ms) { latest_ms } else { stamp_ms }
     }
 
     fn checked_ms(&self, now: Instant, wall_ms: i64) -> i64 {
@@ -110,6 +116,9 @@ fn agree(one_ms: i64, other_ms: i64) -> bool {
 #[derive(Debug)]
 pub struct ClockChecker {
     checked: i64,
+    /// The latest time that is known to have come. Unlike `checked`, a clock that is behind does not lower it: the
+    /// other nodes would end at once what this one dates by that clock.
+    latest: i64,
     /// `None` while the node's clock is believed.
     doubt: Option<Doubt>,
 }
@@ -145,7 +154,7 @@ impl ClockChecker {
         let is_after_downtime = newest_record.is_some_and(|it| !agree(it, own));
         let is_unchecked = newest_record.is_none();
         let doubt = Doubt { own, since: now, is_first: true, is_unchecked, is_after_downtime };
-        Self { checked, doubt: Some(doubt) }
+        Self { checked, latest: newest_record.unwrap_or(UNSET), doubt: Some(doubt) }
     }
 
     /// Whether the node has nothing but its own clock.
@@ -172,6 +181,9 @@ impl ClockChecker {
     /// Judges the node's `own` clock by what `others` have shown since the last call, one reading for each node.
     /// A `wait` of zero is the operator's word that the clock is right.
     pub fn judge(&mut self, now: Instant, own: i64, others: &[Reading], wait: Duration) {
+        let known = others.iter().filter_map(|it| it.checked).fold(self.latest, i64::max);
+        let believed = if self.is_unchecked() { UNSET } else { self.checked };
+        self.latest = if wait.is_zero() { own } else { known.max(believed) };
         let mut doubt = match self.doubt {
             None if agree(own, self.checked) => {
                 // Small corrections of a drifting clock must not add up to a jump.
@@ -266,6 +278,23 @@ mod tests {
         ];
         assert_eq!(checked(0, None, &steps), [0, 0, 0, 0]);
         assert_eq!(checked(0, Some(0), &[(1, MONTH, &[]), (999, MONTH, &[])]), [0, 0]);
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_dates_nothing_even_when_it_is_believed() {
+        for (first, record, others) in
+            [(-MONTH, Some(0), None), (-MONTH, None, Some(at(0))), (0, None, Some(at(0)))]
+        {
+            let (mut judge, clock) =
+                (ClockChecker::new(minute(0), first, record), Clock::default());
+            judge.judge(minute(1), first, others.as_slice(), WAIT);
+            for nth in [2, 99] {
+                judge.judge(minute(nth), -MONTH, &[], WAIT);
+                clock.set(&judge);
+                let now_ms = monotonic_ms(minute(nth));
+                assert_eq!(clock.stamp_ms(minute(nth), now_ms - MONTH), now_ms);
+            }
+        }
     }
 
     #[test]
