@@ -201,7 +201,10 @@ pub(super) fn print_set_aside(shown: &Shown, execute: bool) {
         1 => preview::mood(execute, "It stays", "It would stay"),
         _ => preview::mood(execute, "They stay", "They would stay"),
     };
-    println!("{head}: {} that only this cluster has. {stay} on its disks.", preview::records(sum));
+    println!(
+        "{head}: {} that only this cluster has. {stay} on its disks, by default for a week.",
+        preview::records(sum)
+    );
 }
 
 const GOES_ON: &str = "The brokers go on. See odradek mirror describe, or repeat the command.";
