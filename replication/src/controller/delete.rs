@@ -77,7 +77,12 @@ impl Controller {
                 }),
             }
         }
-        let notes = self.note_kept(&gone, now_ms);
+        let mut left_out = Vec::new();
+        let notes = self.note_kept(&gone, now_ms, &mut left_out);
+        for (id, rejection) in left_out {
+            gone.remove(&id);
+            outcomes[places[&id]].result = Err(rejection);
+        }
         self.remove_topics(&gone, now_ms).map(|()| outcomes).then(self.decide(notes, ()))
     }
 

@@ -26,7 +26,7 @@ use wire::record::metadata::MetadataRecord;
 use super::restore::Undelete;
 use super::shortfall::Shortfall;
 use super::tier::config_record;
-use super::{Controller, NEW_PARTITIONS_MAX, STRING_LEN_MAX, leave};
+use super::{Controller, ErrorKind, NEW_PARTITIONS_MAX, Rejection, STRING_LEN_MAX, leave};
 use crate::features::KEEPS_DELETED;
 use crate::image::{ConfigMap, ConfigResource, Image, Partition, Topic};
 
@@ -233,7 +233,13 @@ impl DeletedPartition {
 
 impl Controller {
     /// The notes for topics that are about to be deleted. Older notes make room for them.
-    pub(super) fn note_kept(&self, gone: &SortedSet<TopicId>, now_ms: i64) -> Vec<MetadataRecord> {
+    /// A topic that does not fit beside the others of the same request is left out, with the reason.
+    pub(super) fn note_kept(
+        &self,
+        gone: &SortedSet<TopicId>,
+        now_ms: i64,
+        left_out: &mut Vec<(TopicId, Rejection)>,
+    ) -> Vec<MetadataRecord> {
         // Such a node would delete its replicas and its groups' offsets at once.
         if gone.is_empty()
             || grace_end(&self.config, now_ms, now_ms).is_none()
@@ -246,25 +252,37 @@ impl Controller {
         for topic in gone.iter().map(|id| self.topic(*id)) {
             let (deleted, details) = self.describe_deleted(topic, now_ms);
             let bytes = details.iter().map(|(key, value)| weight(key, value)).sum();
-            if deleted.partitions > NEW_PARTITIONS_MAX || !room.admits(bytes, deleted.partitions) {
+            // A rejection would leave no way to delete such a topic that spares the kept ones.
+            if deleted.partitions > NEW_PARTITIONS_MAX || bytes > BYTES_MAX {
                 tracing::warn!(
-                    "topic {} cannot be undeleted: at most {TOPICS_MAX} deleted topics are kept, with \
-                     {NEW_PARTITIONS_MAX} partitions each and {PARTITIONS_MAX} together",
+                    "topic {} cannot be undeleted, because it has more than {NEW_PARTITIONS_MAX} \
+                     partitions or {BYTES_MAX} bytes of metadata",
                     topic.name
                 );
+                continue;
+            }
+            if !room.admits(bytes, deleted.partitions) {
+                let why = format!(
+                    "Topic {} was not deleted, because it could not come back: at most {TOPICS_MAX} \
+                     deleted topics with {PARTITIONS_MAX} partitions are kept, and this request has more. \
+                     Another request deletes it, and purges the oldest deleted topics.",
+                    topic.name
+                );
+                left_out.push((topic.id, Rejection::new(ErrorKind::PolicyViolation, why)));
                 continue;
             }
             let key = |rest| format!("{KEY}{}.{rest}", topic.id);
             new.extend(details.into_iter().map(|(rest, value)| note(key(rest), Some(value))));
             new.push(deleted.record(State::Kept));
         }
-        let (mut remembered, mut is_full) = (room.topics, false);
+        let (mut remembered, mut is_full) = (0, false);
         for old in earlier.iter().rev() {
-            remembered += 1;
+            remembered += usize::from(old.state != State::Kept);
             if Undelete::of(&self.image, old.id).is_some() {
                 continue;
             }
-            if remembered > REMEMBERED_MAX || self.image.topics().get(old.id).is_some() {
+            let is_forgotten = old.state != State::Kept && remembered > REMEMBERED_MAX;
+            if is_forgotten || self.image.topics().get(old.id).is_some() {
                 records.extend(old.removal_of_details(&self.image));
                 records.push(note(format!("{KEY}{}", old.id), None));
             } else if old.state == State::Kept {
@@ -348,5 +366,5 @@ const KEY: &str = "odradek.kept.";
 pub const TOPICS_MAX: usize = 1_000;
 const PARTITIONS_MAX: usize = 50_000;
 const BYTES_MAX: usize = 2 << 20;
-/// The deletions whose first note stays.
-const REMEMBERED_MAX: usize = 2 * TOPICS_MAX;
+/// The purged and undeleted topics whose first note stays.
+const REMEMBERED_MAX: usize = TOPICS_MAX;

@@ -111,7 +111,7 @@ macro_rules! every_api {
     DescribeFacts: control describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), changes(Never), budget(Reads, 64 KiB);
     JoinCluster: control join_cluster(JoinClusterRequest) ordered, on(Both), needs(cluster(ClusterAction)), changes(Never), budget(Admin, 16 KiB);
     ShareInspect: control share_inspect(ShareInspectRequest) ordered, needs(each(Describe, Group)), changes(Sometimes), budget(Coordinators, 16 KiB);
-    ManageTier: control manage_tier(whole) ordered, needs(cluster(Describe)), changes(ByHandler), budget(Admin, 16 KiB);
+    ManageTier: control manage_tier(whole) ordered, needs(either(Describe, ClusterAction)), changes(ByHandler), budget(Admin, 16 KiB);
     RestoreMetadata: control restore_metadata(whole) ordered, on(Controllers), needs(cluster(ClusterAction)), changes(Never), budget(Admin, 64 KiB);
     SchemaRegistry: control schema_registry(SchemaRegistryRequest) ordered, needs(each(Describe, Topic)), changes(ByHandler), budget(Coordinators, 16 KiB);
     AppendSchemas: control append_schemas(AppendSchemasRequest) ordered, needs(cluster(ClusterAction)), changes(Never), budget(Coordinators, 4 KiB);

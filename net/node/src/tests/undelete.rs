@@ -204,6 +204,18 @@ fn the_oldest_deletion_gives_way_before_a_write_is_rejected() {
 }
 
 #[test]
+fn a_small_topic_stays_on_a_disk_that_is_nearly_full_anyway() {
+    let node = filled(&["odradek.journal.bytes=0"]);
+    let space =
+        node.on_node(|rt| async move { rt.space(Path::new("/data")).await }).expect("known");
+    let total = (space.total_bytes - space.free_bytes) / 91 * 100;
+    node.world.set_disk(node.node, Path::new("/data"), |it| it.total_bytes = total);
+    delete_now(&node, "t");
+    wait(&node, 3);
+    assert_eq!(undelete(&node, "t", None), "");
+}
+
+#[test]
 fn a_transaction_that_was_open_at_the_deletion_is_aborted_and_reported() {
     let node = filled(&["transaction.state.log.num.partitions=1"]);
     with_client(&node, async |client| {

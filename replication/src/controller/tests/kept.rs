@@ -113,3 +113,26 @@ fn the_brokers_own_topics_cannot_be_deleted() {
         assert_eq!(delete(&mut world, &[id], 0), Err(ErrorKind::PolicyViolation), "{name}");
     }
 }
+
+#[test]
+fn one_request_destroys_no_topic_and_purged_topics_push_out_no_kept_one() {
+    let mut world = keeping(1);
+    let mut new = |nth| create(&mut world, &format!("t{nth}"), &[1], None).expect("it is new");
+    let ids: Vec<_> = (0..TOPICS_MAX + 3).map(&mut new).collect();
+    let all: Vec<_> = ids.iter().map(|id| TopicRef { name: None, id: Some(*id) }).collect();
+    let outcomes = world.controller.delete_topics(&all, 0).outcome;
+    let left: Vec<_> =
+        outcomes.iter().filter(|it| it.result.is_err()).filter_map(|it| it.id).collect();
+    assert_eq!((left.len(), world.controller.image().topics().len()), (3, 3));
+    let kept = Deleted::all(world.controller.image()).remove(0);
+    let purged = |nth: u128| {
+        let id = TopicId(Uuid(nth.to_be_bytes()));
+        Deleted { id, deleted_ms: 1, ..kept.clone() }.record(State::Purged)
+    };
+    let others = Deleted::all(world.controller.image()).split_off(1);
+    let others = others.iter().map(|it| it.record(State::Purged));
+    drop(world.controller.decide(others.chain((100..2_200).map(purged)).collect(), ()));
+    assert_eq!(delete(&mut world, &left, 2), Ok(()));
+    assert_eq!(Deleted::all(world.controller.image()).len(), TOPICS_MAX + 4);
+    assert_eq!(Deleted::of(world.controller.image(), kept.id), Some(kept));
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use engine::log::dir::{KeptLog, LogDir};
 use engine::rt::Space;
 use replication::controller::kept::{Deleted, State, TOPICS_MAX, grace_end};
+use replication::controller::restore::Undelete;
 
 use super::record_event;
 use crate::broker::BrokerCore;
@@ -16,7 +17,8 @@ use crate::broker::BrokerCore;
 enum Cause {
     GraceEnded,
     Purged,
-    LackOfSpace(Space),
+    /// With the bytes that should be free.
+    LackOfSpace(Space, u64),
 }
 
 /// Starts a task for each log directory that has kept logs and none yet. Call it on core 0.
@@ -50,24 +52,42 @@ async fn run(core: Rc<BrokerCore>, index: usize) {
 
 /// Removes the oldest deletions while the disk is short of space. Returns how long the rest of it lasts at least.
 async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
+    let kept = &dir.contents().kept;
     loop {
         let Ok(space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
-        let spare = space.free_bytes.saturating_sub(reserve(space));
+        let mut reserve = (space.total_bytes / 10).min(RESERVE_MAX);
+        if space.free_bytes <= reserve {
+            // A disk may be that full for good, and then the removal of a small topic would gain nothing.
+            for first in kept.deletions() {
+                measure(dir, &first).await;
+            }
+            reserve = reserve.min(kept.bytes().saturating_mul(SMALL_SHARE));
+        }
+        let spare = space.free_bytes.saturating_sub(reserve);
         if spare > 0 && !space.lacks_inodes {
             return Duration::from_millis(spare / FILL_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX);
         }
-        let Some(oldest) = dir.contents().kept.deletions().into_iter().next() else {
-            return PAUSE_MAX;
+        let (image, deletions) = (core.image(), kept.deletions());
+        let is_coming_back = |log: &KeptLog| {
+            let has_heir =
+                Deleted::of(&image, log.topic_id).is_some_and(|it| it.heir(&image).is_some());
+            has_heir || Undelete::of(&image, log.topic_id).is_some()
         };
-        if !remove(core, dir, &oldest, Cause::LackOfSpace(space)).await {
+        let oldest = deletions.iter().find(|it| !is_coming_back(it)).or(deletions.first());
+        let Some(oldest) = oldest else { return PAUSE_MAX };
+        if !remove(core, dir, oldest, Cause::LackOfSpace(space, reserve)).await {
             return PAUSE_MAX;
         }
     }
 }
 
-/// The free space that kept replicas must leave.
-fn reserve(space: Space) -> u64 {
-    (space.total_bytes / 10).min(RESERVE_MAX)
+/// Gives the logs of the same deletion as `first` their sizes, which those from before the start lack.
+async fn measure(dir: &LogDir, first: &KeptLog) {
+    if first.bytes.is_none() {
+        for log in dir.contents().kept.of(first.topic_id, first.deleted_ms) {
+            dir.measure_kept(&log).await;
+        }
+    }
 }
 
 async fn remove_due(core: &BrokerCore, dir: &LogDir) {
@@ -75,10 +95,8 @@ async fn remove_due(core: &BrokerCore, dir: &LogDir) {
     for first in kept.deletions() {
         if let Some(cause) = cause_of(core, &first) {
             remove(core, dir, &first, cause).await;
-        } else if first.bytes.is_none() {
-            for log in kept.of(first.topic_id, first.deleted_ms) {
-                dir.measure_kept(&log).await;
-            }
+        } else {
+            measure(dir, &first).await;
         }
         pace.visit(1).await;
     }
@@ -100,7 +118,7 @@ fn cause_of(core: &BrokerCore, log: &KeptLog) -> Option<Cause> {
 
 /// Removes the logs of the same deletion as `first`. Returns whether all are gone.
 async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) -> bool {
-    let is_urgent = matches!(cause, Cause::LackOfSpace(_));
+    let is_urgent = matches!(cause, Cause::LackOfSpace(..));
     for log in dir.contents().kept.of(first.topic_id, first.deleted_ms) {
         if let Err(error) = dir.remove_kept(&log, is_urgent).await {
             if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
@@ -119,11 +137,10 @@ async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) 
         Cause::Purged => {
             format!("it was purged, or newer deletions need its place among the {TOPICS_MAX}")
         }
-        Cause::LackOfSpace(space) if space.lacks_inodes => "the disk lacks inodes".to_owned(),
-        Cause::LackOfSpace(space) => format!(
-            "the disk has {} bytes free, and deleted topics must leave {}",
-            space.free_bytes,
-            reserve(space)
+        Cause::LackOfSpace(space, _) if space.lacks_inodes => "the disk lacks inodes".to_owned(),
+        Cause::LackOfSpace(space, reserve) => format!(
+            "the disk has {} bytes free, and deleted topics must leave {reserve}",
+            space.free_bytes
         ),
     };
     let (broker, path) = (core.node.id, dir.path().display());
@@ -138,6 +155,8 @@ async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) 
 
 /// Several seconds of the fastest drives' writes, which leaves time for a removal.
 const RESERVE_MAX: u64 = 16 << 30;
+/// Kept logs are small while the free space is this many times their size.
+const SMALL_SHARE: u64 = 8;
 /// The free space is checked often enough for a disk that fills this fast.
 const FILL_BYTES_PER_MS: u64 = 8 << 20;
 const PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -211,6 +211,8 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         Api::DescribeCluster if route != Route::Broker => vec![need(Alter, Cluster).or(NODE)],
         // Odradek's own. The active controller sends it too.
         Api::DescribeFacts => vec![need(Describe, Cluster).or(NODE)],
+        // Odradek's own. The broker that runs an undelete sends it too.
+        Api::ManageTier => vec![need(Describe, Cluster).or(NODE)],
         _ => on_cluster(api).map(|operation| need(operation, Cluster)).into_iter().collect(),
     }
 }
@@ -229,7 +231,6 @@ fn on_cluster(api: Api) -> Option<Operation> {
         | Api::DescribeLogDirs
         | Api::ListPartitionReassignments
         | Api::DescribeUserScramCredentials
-        | Api::ManageTier
         | Api::DescribeQuorum => Describe,
         Api::CreateAcls
         | Api::DeleteAcls

@@ -6,6 +6,7 @@ use lean::{Sort, SortedMap, SortedSet};
 use net_broker::coordinator::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, partition_of};
 use net_core::calls::Failure;
 use replication::controller::kept::Deleted;
+use wire::msg::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use wire::msg::read_share_group_state_summary::{
     PartitionData, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse,
@@ -69,6 +70,9 @@ async fn share_groups(task: Task<'_>) -> Result<Vec<String>, Failure> {
     let Some(topic) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(ids) };
     let leaders = topic.partitions().map(|(partition, _)| leader(task, topic.id, partition.0));
     for broker in leaders.collect::<Result<SortedSet<_>, _>>()? {
+        if task.core.authorizer.is_on() {
+            check_sees_all(task, broker).await?;
+        }
         let request =
             ListGroupsRequest { types_filter: vec!["share"].into(), ..Default::default() };
         let frame = task.core.send(broker, &request).await?;
@@ -79,6 +83,16 @@ async fn share_groups(task: Task<'_>) -> Result<Vec<String>, Failure> {
     ids.cold_sort();
     ids.dedup();
     Ok(ids)
+}
+
+/// Without DESCRIBE on the cluster, ListGroups leaves groups out and reports no error. This request does.
+async fn check_sees_all(task: Task<'_>, broker: BrokerId) -> Result<(), Failure> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new().into()), ..Default::default() };
+    let frame = task.core.send(broker, &request).await?;
+    let response: DescribeLogDirsResponse<'_> = frame.read().map_err(Failure::network)?;
+    let remedy = "make the brokers' principal a super user, or give it DESCRIBE on the cluster and READ on \
+                  the share groups and the topic";
+    Failure::check(response.error_code).map_err(|it| Failure::new(it.code, remedy))
 }
 
 /// The start offsets that a group has in a topic, by partition.
