@@ -53,7 +53,7 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
             let changes: Vec<_> = set.chain(append).chain(subtract).chain(delete).collect();
             let consent = match *dry_run || *yes {
                 true => Ok(()),
-                false => super::consent::ask(&mut cluster, &resource, &changes, None),
+                false => super::consent::obtain(&mut cluster, &resource, &changes, None),
             };
             consent
                 .and_then(|()| configs::alter(&mut cluster, &resource, &changes, *dry_run))

@@ -9,7 +9,7 @@ use client::executor::{confirm, is_interactive, note};
 use client::units::with_unit;
 
 /// `partitions` is the new number of a topic's partitions, if that changes.
-pub(super) fn ask(
+pub(super) fn obtain(
     cluster: &mut Cluster,
     resource: &Resource,
     changes: &[Change<'_>],

@@ -35,7 +35,7 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
         &of_metadata.map(|(at, _)| at.partition).collect::<Vec<_>>(),
     )?;
     if leaderless().next().is_some() && !args.yes && is_interactive() {
-        ask(args)?;
+        confirm_loss(args)?;
     }
     let all: Vec<_> = chosen.keys().cloned().collect();
     let mut rejected = moves::elect(&mut cluster, &all, unclean)?;
@@ -75,7 +75,7 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
     Ok(())
 }
 
-fn ask(args: &ElectArgs) -> Result<()> {
+fn confirm_loss(args: &ElectArgs) -> Result<()> {
     if args.replicas_are_lost {
         note(
             "warning: a partition without a running replica starts again empty. If its broker is \

@@ -279,7 +279,7 @@ fn nodes_that_never_come_leave_a_bounded_number_of_notes() {
 #[test]
 fn three_members_give_new_topics_safe_defaults() {
     let two = Some("2".to_owned());
-    assert_eq!(World::new(3).defaults_of(topic("t", 1, -1)), (1, None));
+    assert_eq!(World::new(3).defaults_of(topic("t", 1, -1)), (3, two.clone()));
     assert_eq!(World::of_members(2, &[]).defaults_of(topic("t", 1, -1)), (1, None));
     let mut world = World::of_members(3, &[]);
     assert_eq!(world.defaults_of(topic("t", 1, -1)), (3, two.clone()));

@@ -110,7 +110,7 @@ fn alter(args: &AlterArgs) -> Result<()> {
     }
     let (mut cluster, resource) = (bootstrap.connect()?, Resource::Topic(topic.clone()));
     if !args.yes {
-        super::consent::ask(&mut cluster, &resource, &changes, *partitions)
+        super::consent::obtain(&mut cluster, &resource, &changes, *partitions)
             .map_err(|error| missing::explain(&mut cluster, topic, error))?;
     }
     if let Some(factor) = *replication_factor {
