@@ -13,9 +13,9 @@ pub(super) const WRAPPERS: &str = "adopt_log_start append_group_tombstones apply
     apply_retention begin_restored clean compare_last_batch copy_again cut_doubtful_epoch cut_files delete_all \
     delete_group delete_later delete_leftovers delete_objects delete_partition delete_records delete_segment \
     delete_share_offsets delete_state discard discard_damaged discard_future discard_holes \
-    drop_uploaded expire_ids expire_offsets expire_producers fit_range forget_offsets \
+    drop_uploaded expire_ids expire_offsets expire_producers fit_range follow_fate forget_offsets \
     forget_unknown_share_topics housekeep put_away raise_log_start release_remote_segments \
-    remove_if_there remove_snapshot remove_snapshots rename_if_there rename_or_remove \
+    remove_if_there remove_kept remove_snapshot remove_snapshots rename_if_there rename_or_remove \
     renew_snapshots request_discard restart_at restart_mirror_at retire_segment set_aside set_aside_because \
     start_from start_from_remote swap topic_deleted topic_deleted_in truncate_aside truncate_by_epoch \
     truncate_aside_as truncate_damaged truncate_for_cut truncate_keeping truncate_outdated truncate_to truncate_uncommitted write_snapshot";

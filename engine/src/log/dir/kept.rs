@@ -332,7 +332,10 @@ impl LogDir {
                     return Ok(());
                 }
                 let removed = deleted::remove(&self.rt, &dir).await;
-                removed.map_err(|error| LogError::io("remove", &dir, &error))
+                removed.map_err(|error| LogError::io("remove", &dir, &error))?;
+                // A file system frees the blocks only with its next commit.
+                drop(self.rt.sync_dir(self.path()).await);
+                Ok(())
             };
             let removed = removing.await;
             removed.inspect_err(|_| self.contents.kept.insert(log))

@@ -117,17 +117,17 @@ pub struct DirContents {
     checkpoints: SortedMap<u16, Vec<Entry>>,
     outdated: Outdated,
     pub(crate) journal: Arc<journal::Shared>,
-    /// The ids of the node's log directories that are known to hold no old copy of a moved partition.
-    without_old_copies: Vec<Uuid>,
 }
 
-/// Lists the logs whose checkpoint entries have become outdated since startup. All cores share it.
+/// Says which checkpoint entries have become outdated since startup, and where copies may be. All cores share it.
 #[derive(Debug, Default)]
 struct Outdated {
     /// Logs that have moved to another broker, and so may come back empty.
     gone: Mutex<SortedSet<(Uuid, i32)>>,
     /// For logs with an entry in another core's checkpoint: the core that has written a newer one.
     new_owners: Mutex<SortedMap<(Uuid, i32), u16>>,
+    /// The ids of the node's log directories that are known to hold no old copy of a moved partition.
+    without_old_copies: Vec<Uuid>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
@@ -347,7 +347,6 @@ impl DirContents {
                 generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
                 checkpoints,
                 outdated: Outdated::default(),
-                without_old_copies: Vec::new(),
                 journal: Arc::default(),
                 recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
                 high_watermarks: offsets(OffsetFile::HighWatermark).await?,

@@ -72,14 +72,16 @@ impl DirContents {
                     }
                 }
             }
-            dirs.iter_mut().for_each(|dir| dir.without_old_copies.clone_from(&without_old_copies));
+            for dir in dirs.iter_mut() {
+                dir.outdated.without_old_copies.clone_from(&without_old_copies);
+            }
         })
     }
 
     /// Whether the log directory that a partition was moved from may still have its old copy, because it is
     /// offline or has failed to remove it. Only the note can then tell a later start which copy is the newer one.
     pub(crate) fn may_have_old_copy(&self, note: &Note) -> bool {
-        !note.is_of_deletion() && !self.without_old_copies.contains(&Uuid(note.from))
+        !note.is_of_deletion() && !self.outdated.without_old_copies.contains(&Uuid(note.from))
     }
 
     /// Renames a partition's directory to mark it for removal.

@@ -55,6 +55,7 @@ fn an_undeleted_partition_waits_for_its_old_isr_and_goes_on_with_its_reassignmen
     let id = create(&mut world, "t", &[1, 2], None).expect("it is new");
     let moved = wire::record::metadata::PartitionChangeRecord {
         topic_id: id.0,
+        partition_id: 0,
         replicas: Some(vec![1, 3, 2]),
         adding_replicas: Some(vec![3]),
         removing_replicas: Some(vec![2]),

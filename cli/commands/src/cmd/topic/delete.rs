@@ -16,7 +16,7 @@ pub(super) fn run(
     if_exists: bool,
     yes: bool,
 ) -> Result<()> {
-    let shown = if !yes && is_interactive() { ask(cluster, names)? } else { SortedMap::new() };
+    let shown = if !yes && is_interactive() { consent(cluster, names)? } else { SortedMap::new() };
     for name in names {
         // The answer was not about a topic that has got the name since.
         match topics::delete_exactly(cluster, name, shown.get(name).copied().unwrap_or(Uuid::ZERO))
@@ -37,7 +37,7 @@ pub(super) fn run(
 
 /// Asks once, before any topic is deleted, so that a no changes nothing. Topics without records need no question.
 /// Returns the ids of the topics that exist.
-fn ask(cluster: &mut Cluster, names: &[String]) -> Result<SortedMap<String, Uuid>> {
+fn consent(cluster: &mut Cluster, names: &[String]) -> Result<SortedMap<String, Uuid>> {
     let found: Vec<_> =
         cluster.topics_of(names.iter().map(String::as_str))?.into_values().collect();
     let mut filled = Vec::new();

@@ -53,8 +53,11 @@ async fn run(core: Rc<BrokerCore>, index: usize) {
 /// Removes the oldest deletions while the disk is short of space. Returns how long the rest of it lasts at least.
 async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
     let kept = &dir.contents().kept;
+    // Some file systems free space in the background, and one shortage would then cost all deletions.
+    let mut promised = 0;
     loop {
-        let Ok(space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
+        let Ok(mut space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
+        space.free_bytes = space.free_bytes.max(promised);
         let mut reserve = (space.total_bytes / 10).min(RESERVE_MAX);
         if space.free_bytes <= reserve {
             // A disk may be that full for good, and then the removal of a small topic would gain nothing.
@@ -75,6 +78,8 @@ async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
         };
         let oldest = deletions.iter().find(|it| !is_coming_back(it)).or(deletions.first());
         let Some(oldest) = oldest else { return PAUSE_MAX };
+        let logs = kept.of(oldest.topic_id, oldest.deleted_ms);
+        promised = space.free_bytes + logs.iter().filter_map(|it| it.bytes).sum::<u64>();
         if !remove(core, dir, oldest, Cause::LackOfSpace(space, reserve)).await {
             return PAUSE_MAX;
         }
