@@ -9,13 +9,13 @@ use crate::words::{count, size, span};
 pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
     let mut problems = Vec::new();
     for facts in survey.nodes.values().flatten() {
-        problems.extend(facts.node.set_aside.iter().map(|it| set_aside(facts.node_id, it)));
+        problems.extend(facts.node.set_aside.iter().map(|it| copies_in_dir(facts.node_id, it)));
         problems.extend(clock_ahead(facts.node_id, &facts.node));
     }
     problems
 }
 
-fn set_aside(id: i32, facts: &SetAsideFacts) -> Problem {
+fn copies_in_dir(id: i32, facts: &SetAsideFacts) -> Problem {
     let SetAsideFacts { dir, copies, bytes, waiting, left_ms } = facts;
     let copies = count(*copies as usize, "copy", "copies");
     let mut text =
