@@ -104,7 +104,7 @@ impl Log {
                     && !self.has_txn_proof(&segment).await?
                 {
                     return match batches.is_none_or(has_transactional) {
-                        true => Err(request_txn_proof(&segment)),
+                        true => Err(request_txn_proof(&self.site.name, &segment)),
                         false => self.check_still_local(from).map(|()| Vec::new()),
                     };
                 }
@@ -223,12 +223,17 @@ impl Log {
 }
 
 /// Has the repair task examine the segment, once. Returns the error for reads until then.
-fn request_txn_proof(segment: &Segment) -> LogError {
+fn request_txn_proof(partition: &str, segment: &Segment) -> LogError {
     if segment.health.txn_proof() != TxnProof::Requested {
         segment.health.set_txn_proof(TxnProof::Requested);
         segment.health.suspect();
+        tracing::info!(
+            partition,
+            segment = segment.base,
+            "checking an index of aborted transactions that has no checksum yet; read_committed consumers retry meanwhile"
+        );
     }
-    segment.corrupt(0, "its .txnindex file has no checksum yet, and is being checked")
+    LogError::Retry
 }
 
 /// Whether any of these whole batches may belong to a transaction. A header may span several slices.

@@ -198,6 +198,7 @@ impl Health {
 
     pub(super) fn note_replayed(&self) {
         self.withholds_txns.set(false);
+        self.set_txn_proof(TxnProof::Present);
     }
 
     pub(crate) fn withholds_txns(&self) -> bool {

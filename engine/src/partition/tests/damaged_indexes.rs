@@ -17,7 +17,7 @@ use crate::batch::Batches;
 use crate::error::LogError;
 use crate::log::dir::{DirContents, LogDir, MetaProperties};
 use crate::log::{Cleaner, CleanerLimits};
-use crate::partition::DirMoveOutcome;
+use crate::partition::{DirMoveOutcome, ReadBound, ReadSpec};
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp};
 
@@ -142,6 +142,8 @@ fn a_transaction_index_that_a_scrub_finds_wrong_is_not_served() {
             }
             partition.scrub(&throttle).await.expect("scrubbed");
             assert_eq!(committed(&partition).await, [0_i64; 0], "loaded: {is_loaded}");
+            // As the repair task does. The first read has asked for this.
+            partition.examine(&throttle).await.expect("examined");
             partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("repaired");
             assert_eq!(committed(&partition).await, [2], "loaded: {is_loaded}");
         });
@@ -324,7 +326,11 @@ fn records_outside_of_transactions_wait_for_no_check_of_an_index() {
     on(&world, node, async move |rt| {
         rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
-        assert!(!committed(&partition).await.is_empty() && !partition.is_suspect());
+        let spec = ReadSpec { up_to: ReadBound::LastStable, ..from(0, 100_000) };
+        for _ in 0..2 {
+            assert!(partition.read(spec).await.expect("served").bytes > 40_000);
+        }
+        assert!(!partition.is_suspect());
     });
 }
 
