@@ -33,7 +33,7 @@ impl Allowance {
     /// How many bytes a batch may expand to on the core. `None` if it belongs on another thread.
     pub(super) fn grant(&self, work: Work) -> Option<usize> {
         let items = REQUEST_ITEMS.saturating_sub(self.items.get()).max(HANDOVER_ITEMS);
-        (work.items(work.likely_bytes) <= items).then(|| (items - work.fixed) * work.bytes_per_item)
+        (work.items(0) <= items).then(|| (items - work.fixed) * work.bytes_per_item)
     }
 
     pub(super) fn spend(&self, items: usize) {
@@ -84,9 +84,9 @@ impl Work {
         Some(Self { fixed, bytes_per_item, likely_bytes })
     }
 
-    /// The cost if the batch expands to `bytes`.
+    /// The cost if the batch expands to `bytes`. A decoder also works for input that expands to nothing.
     pub(super) fn items(self, bytes: usize) -> usize {
-        self.fixed + bytes.div_ceil(self.bytes_per_item)
+        self.fixed + bytes.max(self.likely_bytes).div_ceil(self.bytes_per_item)
     }
 }
 
