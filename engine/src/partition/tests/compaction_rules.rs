@@ -149,8 +149,7 @@ fn the_cleanup_policy_decides_what_is_removed() {
         (policy(false, true), "abaacaabd", "acaabd", "abd"),
         (policy(false, false), "abaacaabd", "abaacaabd", "abd"),
     ];
-    // Retention waits 1 % longer than `retention.ms`.
-    let expiry = START + HOUR + HOUR / 100 + 1;
+    let expiry = START + HOUR + 1;
     for (config, compacted, retained, deleted) in cases {
         let policy = config.cleanup_policy;
         let found = sim::run(4, async move |rt| {

@@ -116,6 +116,8 @@ impl Audited {
     fn all_lines(&self) -> Vec<String> {
         let (begun, ended): (Vec<_>, Vec<_>) =
             self.with_begun_lines().into_iter().partition(|it| it.contains(BEGUN));
+        // A call of the registry may need no write, and an automatic creation may end after its request.
+        let unpaired = ["SchemaRegistry", "AutoCreateTopics"];
         let request =
             |line: &str| line.split(r#""request":"#).nth(1)?.split(',').next().map(str::to_owned);
         for line in
@@ -123,7 +125,7 @@ impl Audited {
         {
             assert!(
                 begun.iter().any(|it| request(it) == request(line))
-                    || line.contains(r#""SchemaRegistry""#),
+                    || unpaired.iter().any(|it| line.contains(it)),
                 "{line}"
             );
         }
@@ -302,6 +304,7 @@ fn a_topic_that_is_created_automatically_has_one_line_with_its_client() {
         &[("name", Text("new")), ("topic_id", Null), ("allow_auto_topic_creation", Number(1))];
     (0..2).for_each(|_| drop(it.send("admin", Request::new(Api::Metadata, 12, fields))));
     it.cluster.pass(Duration::from_secs(1));
+    assert_eq!(it.disk.lines.borrow().iter().filter(|it| it.contains(BEGUN)).count(), 1);
     let line = it.only_line();
     let expected =
         r#""AutoCreateTopics","resources":[{"type":"topic","name":"new","outcome":"ok"}]"#;

@@ -15,7 +15,9 @@ fn a_failing_record_backs_off_and_leaves_a_letter_without_its_content() {
         let (mut client, mut member) = (site.client().await, site.member("a").await);
         assert_eq!(produce(&mut client, "t", 0, &["secret"]).await.0, ErrorCode::NONE);
         for (delivery, backoff) in [(1, 1), (2, 2), (3, 4), (4, 8), (5, 8)] {
+            member.limits.max_wait_ms = if delivery == 1 { 5_000 } else { 100 };
             assert_eq!(member.poll(&[]).await, [(0, 0, 0, delivery)]);
+            member.limits.max_wait_ms = 100;
             assert_eq!(member.acknowledge(&[(0, 0, 0, RELEASE)]).await, ErrorCode::NONE);
             site.rt.sleep(backoff * SECOND * 3 / 4).await;
             assert_eq!(member.poll(&[]).await, []);
