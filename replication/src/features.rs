@@ -131,6 +131,9 @@ pub const DEFAULTS_PREFIX: &str = "odradek.defaults:";
 /// The node's user follows the prefix if the mechanism is PLAIN.
 pub const PLAIN_USER_PREFIX: &str = "odradek.plain.user:";
 
+/// The prefix of a feature name that a broker lists for each user as which it logs in at other nodes by SCRAM.
+pub const SCRAM_USER_PREFIX: &str = "odradek.scram.user:";
+
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },

@@ -1,11 +1,12 @@
-//! Which PLAIN users are nodes. A JAAS file does not say so, and therefore each node names its own user in its
+//! Which PLAIN and SCRAM users are nodes. A JAAS file does not say so, and therefore each node names its own user in its
 //! registration. Kafka's nodes name none.
 
 use config::Config;
 use config::logins::MechanismKind;
+use lean::SortedMap;
 
 use super::leave;
-use crate::features::PLAIN_USER_PREFIX;
+use crate::features::{PLAIN_USER_PREFIX, SCRAM_USER_PREFIX};
 use crate::image::{Image, LevelRange};
 
 /// The entry for the features of this node's registrations, if it logs in at controllers with SASL.
@@ -14,6 +15,25 @@ pub fn listed_user(config: &Config) -> Option<(String, LevelRange)> {
     let login = config.to_controllers().login.as_ref()?;
     let user = if login.mechanism == MechanismKind::Plain { &*login.user } else { "" };
     Some((format!("{PLAIN_USER_PREFIX}{user}"), LevelRange { min: 0, max: 0 }))
+}
+
+/// The entries for the features of this broker's registration, if it logs in at other nodes by SCRAM.
+#[must_use]
+pub fn listed_scram_users(config: &Config) -> SortedMap<String, LevelRange> {
+    let logins = config.to_brokers().login.iter().chain(&config.to_controllers().login);
+    logins
+        .filter(|it| {
+            matches!(it.mechanism, MechanismKind::ScramSha256 | MechanismKind::ScramSha512)
+        })
+        .map(|it| (format!("{SCRAM_USER_PREFIX}{}", it.user), LevelRange { min: 0, max: 0 }))
+        .collect()
+}
+
+/// Whether a registered broker logs in by SCRAM as `user`.
+#[must_use]
+pub fn is_scram_user_of_broker(image: &Image, user: &str) -> bool {
+    let mut names = image.brokers().iter().flat_map(|it| it.features.keys());
+    names.any(|name| name.strip_prefix(SCRAM_USER_PREFIX) == Some(user))
 }
 
 /// Whether a registered node logs in as `user`.

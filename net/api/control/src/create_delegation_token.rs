@@ -1,12 +1,19 @@
 //! CreateDelegationToken (38), v1–3: creates a token that authenticates as a user. The controller
 //! decides.
 
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::select;
 use net_core::calls::Failure;
 use net_core::calls::login::Voucher;
 use net_core::conn::read::Frame;
 use net_core::conn::reply::{Reply, RequestError};
+use net_core::conn::withdrawal;
 use replication::controller::tokens::CreateToken;
+use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
+use wire::header::ResponseHeader;
 use wire::msg::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
@@ -41,7 +48,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     end_with_login(cx, &mut request);
     match to_controller(cx, &request).await {
         Ok(None) => {}
-        Ok(Some(response)) => return cx.pass_on(&response),
+        Ok(Some(response)) => {
+            let checked = check_session(cx, issued_id(cx, &response)).await;
+            return checked.map_or_else(Reply::Close, |()| cx.pass_on(&response));
+        }
         Err(error) => return Reply::Close(error),
     }
     let secret = match tokens::secret(cx) {
@@ -55,6 +65,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(made) => made,
         Err(failure) => return reject(failure.code),
     };
+    if let Err(error) = check_session(cx, None).await {
+        return Reply::Close(error);
+    }
     let hmac = security::token::hmac(secret.reveal(), &made.id);
     cx.reply(&CreateDelegationTokenResponse {
         issue_timestamp_ms: now_ms,
@@ -77,6 +90,34 @@ fn end_with_login(cx: &Cx, request: &mut CreateDelegationTokenRequest<'_>) {
             request.max_lifetime_ms = rest_ms;
         }
     }
+}
+
+/// Fails if the client's credential was gone when the token was created, because its user's removal has then missed
+/// the token. Without the response it is of no use. `awaited` is the token's id, if this core may still lack it.
+async fn check_session(cx: &Cx, awaited: Option<String>) -> Result<(), RequestError> {
+    let has_token =
+        || awaited.as_ref().is_none_or(|id| cx.core.with_image(|it| it.tokens().get(id).is_some()));
+    let ended = || withdrawal::of(&cx.core, &cx.conn);
+    let known = pin!(cx.core.wait_for(|| has_token() || ended().is_some()));
+    select(known, pin!(cx.core.rt.sleep(METADATA_TIMEOUT))).await;
+    match ended() {
+        Some(why) => {
+            let user = cx.conn.identity.borrow().principal.name.clone();
+            Err(RequestError::Withdrawn { user, why })
+        }
+        None if has_token() => Ok(()),
+        None => Err(RequestError::NotForwarded(format!(
+            "the new delegation token has not reached this broker within {METADATA_TIMEOUT:?}"
+        ))),
+    }
+}
+
+/// The id of the token in a controller's response, unless that is a rejection.
+fn issued_id(cx: &Cx, response: &[u8]) -> Option<String> {
+    let mut cur = Cursor::new(response);
+    ResponseHeader::decode(&mut cur, cx.row.key, cx.version).ok()?;
+    let response: CreateDelegationTokenResponse<'_> = schema::decode(&mut cur, cx.version).ok()?;
+    (response.error_code == ErrorCode::NONE.0).then(|| response.token_id.to_owned())
 }
 
 /// The response of the controller on another node, or `None` if this node decides.
@@ -147,3 +188,5 @@ fn empty_response<'a>(
 
 /// The first version in which a token's owner may differ from its requester.
 pub(super) const OWNERS: i16 = 3;
+/// How long a broker waits for the metadata with a new token.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);

@@ -200,6 +200,7 @@ impl Broker {
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
         let own = own.chain([agreement::listed_defaults(&node.config)]);
         let own = own.chain(node_users::listed_user(&node.config));
+        let own = own.chain(node_users::listed_scram_users(&node.config));
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),

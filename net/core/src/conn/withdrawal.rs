@@ -6,7 +6,7 @@
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use config::logins::MechanismKind;
+use replication::controller::node_users::is_scram_user_of_broker;
 use replication::image::Image;
 
 use super::close::CloseReason;
@@ -51,15 +51,12 @@ pub fn of(core: &Core, conn: &Conn) -> Option<Withdrawal> {
 /// Whether another node has logged in with the nodes' password. A node reads a new one only when it restarts, so
 /// to close these connections would stop the whole cluster before the first restart.
 fn is_between_nodes(core: &Core, conn: &Conn, identity: &Identity) -> bool {
-    let config = &core.node.config;
-    let is_own_login = config.to_brokers().login.as_ref().is_some_and(|own| {
-        matches!(own.mechanism, MechanismKind::ScramSha256 | MechanismKind::ScramSha512)
-            && own.user == identity.principal.name
-            && core.node.is_between_nodes(identity.listener)
-    });
+    // Any client can claim this, so only the registration shows that the password is a node's.
     let acts_as_node =
         identity.has_called_own_host || identity.broker.is_some() || conn.of_replica.get();
-    acts_as_node && (is_own_login || conn.for_controllers)
+    acts_as_node
+        && core.node.is_between_nodes(identity.listener)
+        && core.with_image(|image| is_scram_user_of_broker(image, &identity.principal.name))
 }
 
 /// Searches the core's connections after each change of the credentials, forever.

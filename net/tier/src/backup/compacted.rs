@@ -5,7 +5,6 @@ use config::Config;
 use engine::ids::{PartitionId, TopicId};
 use lean::SortedMap;
 use replication::cores::PartitionKey;
-use replication::features::SERVES_REGISTRY;
 use replication::image::Image;
 use replication::names::SCHEMAS;
 use wire::error_code::ErrorCode;
@@ -40,7 +39,7 @@ impl Selection {
 }
 
 fn has_registry(image: &Image) -> bool {
-    image.brokers().iter().any(|it| it.features.contains_key(SERVES_REGISTRY))
+    image.brokers().have_registry()
 }
 
 fn is_compacted(config: &Config, image: &Image, topic: &str) -> bool {

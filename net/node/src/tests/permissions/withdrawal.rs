@@ -17,6 +17,7 @@ use wire::msg::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialDeletion,
     ScramCredentialUpsertion,
 };
+use wire::msg::api_versions::ApiVersionsRequest;
 use wire::msg::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
@@ -132,13 +133,20 @@ async fn is_closed_soon(rt: &Rt, client: &Client) -> bool {
 
 /// The id, the HMAC and the longest lifetime of a new delegation token.
 async fn create_token(client: &mut Client, max_lifetime_ms: i64) -> (String, Vec<u8>, i64) {
+    try_create_token(client, max_lifetime_ms).await.expect("a response")
+}
+
+async fn try_create_token(
+    client: &mut Client,
+    max_lifetime_ms: i64,
+) -> Option<(String, Vec<u8>, i64)> {
     let request = CreateDelegationTokenRequest { max_lifetime_ms, ..Default::default() };
     let token = client.call(ApiKey::CreateDelegationToken, 2, &request, |cur| {
         let it = CreateDelegationTokenResponse::decode(cur, 2).expect("a response");
         assert_eq!(it.error_code, 0);
         (it.token_id.to_owned(), it.hmac.to_vec(), it.max_timestamp_ms - it.issue_timestamp_ms)
     });
-    token.await.expect("a response")
+    token.await
 }
 
 #[test]
@@ -165,8 +173,17 @@ fn a_session_ends_with_its_password_on_every_listener() {
         assert_eq!(step(&mut late, &proof).await, None);
 
         // Another user's session is untouched, and gets the response to the change of its own password.
+        let mut pretender = by_scram(&rt, controller, as_user("root", "old")).await;
+        let host = controller.ip().to_string();
+        let as_node = ApiVersionsRequest {
+            client_software_name: "odradek",
+            client_software_version: "1",
+            called_host: Some(&host),
+            ..Default::default()
+        };
+        pretender.call(ApiKey::ApiVersions, 3, &as_node, |_| ()).await.expect("a response");
         set_user(&rt, &mut root, "root", Some("new")).await;
-        assert!(is_closed_soon(&rt, &root).await);
+        assert!(is_closed_soon(&rt, &root).await && is_closed_soon(&rt, &pretender).await);
         assert!(is_served(&mut by_scram(&rt, addr, as_user("root", "new")).await).await);
         assert!(is_served(admin).await);
     });
@@ -198,6 +215,33 @@ fn a_session_ends_with_its_delegation_token_and_that_with_its_owner() {
                 }
             }
             assert!(is_closed_soon(&rt, &job).await, "{period:?}");
+        }
+    });
+}
+
+#[test]
+fn no_delegation_token_that_is_requested_during_a_removal_outlives_its_user() {
+    let (cluster, addr, _keys) = started();
+    cluster.run(async move |rt| {
+        let admin = &mut log_in(&rt, addr, "admin").await;
+        for delay_ms in 20..24 {
+            set_user(&rt, admin, "bob", Some("his")).await;
+            let bob = &mut by_scram(&rt, addr, as_user("bob", "his")).await;
+            let mut last = create_token(bob, -1).await;
+            let requests = async {
+                while let Some(token) = try_create_token(bob, -1).await {
+                    last = token;
+                }
+            };
+            let removal = async {
+                rt.sleep(Duration::from_millis(delay_ms)).await;
+                set_user(&rt, admin, "bob", None).await;
+            };
+            join(requests, removal).await;
+            let password = STANDARD.encode(&last.1);
+            let begun = ScramClient::delegated(Hash::Sha256, &last.0, &password, 1);
+            let (mut job, proof) = challenged(&rt, addr, begun).await;
+            assert_eq!(step(&mut job, &proof).await, None, "after {delay_ms} ms");
         }
     });
 }
