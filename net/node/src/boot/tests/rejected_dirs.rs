@@ -73,6 +73,8 @@ struct Case {
 fn assert_rejected(case: &Case) {
     let mut node = if case.used { Whole::start(1, 2, &[]) } else { Whole::new(1, 2, &[]) };
     if case.used {
+        // The first start makes its reserve in the background, and a simulated task outlives the stop.
+        node.world.run_for(std::time::Duration::from_secs(1));
         assert!(node.stop().iter().all(Result::is_ok));
     }
     node.set(case.settings);
