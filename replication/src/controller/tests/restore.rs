@@ -50,7 +50,11 @@ fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
     let dry = RestoreStep { validate_only: true, ..with_topic(&start) };
     assert_eq!(take(&mut world, &dry), Ok((0, 1)));
     assert_eq!(Restore::of(world.controller.image()), None);
-    assert_eq!(take(&mut world, &with_topic(&start)), Ok((7, 1)));
+    assert_eq!(take(&mut world, &with_topic(&start)), Ok((8, 1)));
+    let all = crate::image::ConfigResource::cluster_default();
+    let hold =
+        world.controller.image().configs().value(&all, crate::controller::tier::RETENTION_HOLD);
+    assert_eq!(hold, Some("9223372036854775807"));
     assert_eq!(take(&mut world, &with_topic(&start)), Ok((0, 0)));
     let mut for_ever = with_topic(&start);
     for_ever.topics[0]
@@ -81,7 +85,7 @@ fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
     world.create(vec![topic("t", 1, 1)]);
     assert_rejected(&mut world, with_topic(""), "another topic of that name");
     assert_rejected(&mut world, step(phase::CONFIRMED), "was not restored");
-    assert_eq!(take(&mut world, &step(phase::RUNNING)), Ok((1, 0)));
+    assert_eq!(take(&mut world, &step(phase::RUNNING)), Ok((2, 0)));
     let drill = RestoreStep { is_drill: true, ..step(phase::RUNNING) };
     assert_rejected(&mut world, drill, "was begun here");
     assert_rejected(&mut world, step(phase::CONFIRMED), "is not finished");
