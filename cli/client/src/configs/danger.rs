@@ -60,6 +60,9 @@ pub fn danger(difference: &Difference, subject: Subject) -> Option<String> {
         "odradek.tier.delete.grace.ms" if is_lower => {
             format!("Deleted topics beyond the lower {name} can no longer come back.")
         }
+        "odradek.set.aside.retention.ms" if is_lower => {
+            format!("Records that were set aside beyond the lower {name} will be deleted for good.")
+        }
         "odradek.tier.store.check" if is_switched_off => {
             "Local segments will be deleted even if the object store lacks them.".to_owned()
         }
@@ -111,6 +114,7 @@ mod tests {
             ("log.cleaner.delete.retention.ms", "9", Some("1"), true),
             ("log.cleaner.min.compaction.lag.ms", "9", Some("1"), true),
             ("odradek.tier.delete.grace.ms", "9", Some("0"), true),
+            ("odradek.set.aside.retention.ms", "9", Some("0"), true),
             ("max.connections", "9", Some("0"), true),
             ("max.connections", "9", Some("8"), false),
             ("odradek.tier.store.check", "true", Some("false"), true),
