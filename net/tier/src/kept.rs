@@ -7,7 +7,7 @@ use config::Config;
 use engine::ids::TopicId;
 use engine::tier::record::SegmentState;
 use lean::SortedMap;
-use replication::controller::kept::grace_end;
+use replication::controller::kept::{Deleted, State, grace_end};
 use replication::controller::restore::Undelete;
 use replication::controller::tier::deleted_at;
 use replication::image::Image;
@@ -42,6 +42,10 @@ impl Fate {
         }
         if Undelete::of(image, topic).is_some() {
             return Self::Undecided(kept::UNDELETING);
+        }
+        // The undeleted topic has copies of them all, and a purge of that topic would not reach the originals.
+        if Deleted::of(image, topic).is_some_and(|it| matches!(it.state, State::Undeleted(_))) {
+            return Self::Released;
         }
         let Some(deleted_ms) = deleted_at(image, topic) else {
             return Self::Undecided(kept::MISSING);

@@ -5,6 +5,7 @@ use engine::ids::TopicId;
 use engine::tier::record::{RemoteSegment, SegmentId};
 use lean::SortedMap;
 use operations::words;
+use replication::controller::kept::Deleted;
 use replication::controller::tier::deleted_at;
 use replication::image::Image;
 
@@ -55,7 +56,10 @@ async fn purge_segments(job: Job<'_>, wanted: &str) -> Result<String, String> {
     // The image is taken after the records, so that it has every topic that they name and that still exists.
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let stored = ledgers.partitions().map(|(key, (name, _))| (key.topic, name.as_str())).collect();
-    let (topic_id, topic) = choose(&stored, &image, wanted)?;
+    let (topic_id, topic) = match choose(&stored, &image, wanted) {
+        Ok(chosen) => chosen,
+        Err(why) => return taken_by_undelete(&stored, &image, wanted).ok_or(why),
+    };
     if !core.config().delete_topic_enable && deleted_at(&image, topic_id).is_none() {
         return Err(format!(
             "no deletion of topic {topic} is recorded, and this broker has delete.topic.enable=false; \
@@ -86,6 +90,22 @@ async fn purge_segments(job: Job<'_>, wanted: &str) -> Result<String, String> {
     logging::info!("purged {what}");
     core.is_sweep_due.set(true);
     Ok(format!("Deleted {what}."))
+}
+
+/// The summary for a topic whose old segments have gone with its undelete. Scripts may still purge it afterwards.
+fn taken_by_undelete(
+    stored: &SortedMap<TopicId, &str>,
+    image: &Image,
+    wanted: &str,
+) -> Option<String> {
+    let is_wanted = |id: TopicId, name: &str| name == wanted || id.to_string() == wanted;
+    let is_left = stored.iter().any(|(id, name)| is_wanted(*id, name));
+    if is_left || image.topics().named(wanted).is_some() {
+        return None;
+    }
+    let deleted = Deleted::all(image).into_iter().rfind(|it| is_wanted(it.id, &it.name))?;
+    let heir = &deleted.heir(image)?.name;
+    Some(format!("Nothing is left to purge. The records were undeleted, and are in topic {heir}."))
 }
 
 /// The one among the `stored` topics that has this name or id, and no longer exists.

@@ -145,7 +145,7 @@ impl Serve<BrokerCore> for DeletePartitions {
             if core.partitions.are_closed.get() {
                 return;
             }
-            let mut pace = core.rt.pace();
+            let (mut pace, mut logs) = (core.rt.pace(), Vec::new());
             for topic in &change.delta.topics_deleted {
                 if let Some(coordinators) = core.coordinators() {
                     coordinators.topic_deleted(topic).await;
@@ -154,26 +154,23 @@ impl Serve<BrokerCore> for DeletePartitions {
                 // The note of the deletion is a proof, also in a fetched snapshot.
                 let deleted = Deleted::of(image, topic.id);
                 let removal = if deleted.is_some() { Removal::Delete } else { removal };
-                let (deleted, mut logs) =
-                    (deleted.filter(|it| kept::is_wanted(image, it)), Vec::new());
+                let deleted = deleted.filter(|it| kept::is_wanted(image, it)).map(Rc::new);
                 for (partition, _) in topic.partitions() {
                     let key = PartitionKey { topic: topic.id, partition };
                     let open =
                         core.partitions.open(key).ok().filter(|_| removal == Removal::Delete);
                     open.iter().for_each(|it| it.release_remote_segments());
-                    match open.filter(|_| deleted.is_some()) {
-                        Some(open) => {
+                    match deleted.clone().zip(open) {
+                        Some(log) => {
                             detach(&core, topic, key);
-                            logs.push(open);
+                            logs.push(log);
                         }
                         None => delete(&core, topic, partition, removal).await,
                     }
                     pace.visit(1).await;
                 }
-                if let Some(deleted) = deleted {
-                    kept::keep_open(&core, &deleted, logs).await;
-                }
             }
+            kept::keep_open(&core, logs).await;
             for (topic, partition) in &change.left {
                 delete(&core, topic, *partition, removal).await;
                 pace.visit(1).await;

@@ -258,8 +258,10 @@ fn a_tiered_topic_comes_back_with_its_remote_segments_and_its_local_tail() {
     assert!(records.iter().all(|it| it.2.len() > 20_000));
     delete_now(&node, "t");
     assert_eq!(undelete(&node, "t", Some("back")), "");
-    assert_eq!(trouble(&manage(&node, request(action::PURGE, "t"))), "");
+    assert_eq!(listed(&node), []);
+    wait(&node, 40);
     assert_eq!((tier::logs(&node, "t").len(), tier::logs(&node, "back").len()), (0, 2));
+    assert_eq!(trouble(&manage(&node, request(action::PURGE, "t"))), "");
     assert!(all("back") == records);
     tier::fill(&node, "back", 1, 0);
     assert_eq!(tier::logs(&node, "back").len(), 3);

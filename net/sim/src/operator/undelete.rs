@@ -103,7 +103,7 @@ impl Run {
                 self.send(self.address(via), 0, request.clone()).read()?;
             let problem =
                 report.findings.iter().find(|it| it.is_problem).map(|it| it.message.clone());
-            match report.error_message.or(problem) {
+            match report.error_message.filter(|it| !it.is_empty()).or(problem) {
                 Some(why) => return Err(why),
                 None if report.is_done => return Ok(()),
                 None => {}

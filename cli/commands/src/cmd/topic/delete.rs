@@ -1,7 +1,9 @@
 //! `odradek topic delete`.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use client::cluster::{Cluster, missing};
+use client::configs::values::is_true;
+use client::configs::{self, Resource};
 use client::conn::code_of;
 use client::executor::{confirm, is_interactive, note};
 use client::{extents, topics};
@@ -43,6 +45,7 @@ fn consent(cluster: &mut Cluster, names: &[String]) -> Result<SortedMap<String, 
     let mut filled = Vec::new();
     // The cluster rejects the deletion of its internal topics.
     for topic in found.iter().filter(|it| !it.internal) {
+        check_unprotected(cluster, &topic.name)?;
         let extents = extents::of(cluster, std::slice::from_ref(topic));
         let records = extents.values().map(|it| Some(it.end? - it.start?));
         let records =
@@ -68,3 +71,17 @@ fn consent(cluster: &mut Cluster, names: &[String]) -> Result<SortedMap<String, 
     }
     Ok(found.into_iter().map(|it| (it.name, it.id)).collect())
 }
+
+/// Spares the operator a question whose yes the cluster would reject.
+fn check_unprotected(cluster: &mut Cluster, name: &str) -> Result<()> {
+    let entries = configs::describe(cluster, &Resource::Topic(name.to_owned())).unwrap_or_default();
+    if entries.iter().any(|it| it.name == PROTECTION && is_true(it.value.as_deref())) {
+        bail!(
+            "topic {name} is protected against deletion; to delete it, first run `odradek topic alter {name} \
+             --delete-config {PROTECTION}`"
+        );
+    }
+    Ok(())
+}
+
+const PROTECTION: &str = "odradek.deletion.protection";

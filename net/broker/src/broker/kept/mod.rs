@@ -27,9 +27,9 @@ pub(super) fn is_wanted(image: &Image, deleted: &Deleted) -> bool {
     deleted.state == State::Kept || deleted.heir(image).is_some()
 }
 
-/// Keeps the logs that this core has served. One that cannot be kept is deleted.
-pub(super) async fn keep_open(core: &Core, deleted: &Deleted, logs: Vec<Rc<Partition>>) {
-    let keep = async |log: Rc<Partition>| {
+/// Keeps the logs that this core has served, many at a time so that they share syncs. One that cannot be kept is deleted.
+pub(super) async fn keep_open(core: &Core, logs: Vec<(Rc<Deleted>, Rc<Partition>)>) {
+    let keep = async |(deleted, log): (Rc<Deleted>, Rc<Partition>)| {
         let Err(error) = log.keep_deleted(deleted.deleted_ms).await else { return };
         report_loss(core, &deleted.name, log.partition().0, &error.to_string());
         if let Err(error) = log.delete().await {
