@@ -260,6 +260,8 @@ fn a_deletion_returns_before_its_files_are_removed() {
         assert_eq!(code, ErrorCode::NONE, "{crash:?}");
         let offline = node.ready().expect("it serves").partitions.1;
         assert_eq!(offline, 0, "{crash:?}");
+        let purge = super::undelete::request(wire::msg::manage_tier::action::PURGE, "t");
+        assert_eq!(super::undelete::trouble(&super::tier::manage(&node, purge)), "", "{crash:?}");
         node.world.run_for(Duration::from_secs(120));
         assert_eq!(partitions(&node), ["t-1", "t-3"], "{crash:?}: the deleted ones are gone");
     }

@@ -119,7 +119,7 @@ async fn complete_holders(
     let Some(why) = holders.obstacle(task, image, deleted, layout) else { return Ok(holders) };
     let otherwise = match TopicConfig::enables_tiering(&deleted.configs(image)) {
         true => "; --from-store brings back the records that were uploaded",
-        false => "",
+        false => "; if it is lost, the manual says how to save the other partitions",
     };
     Err(format!("topic {} cannot come back whole: {why}{otherwise}", deleted.name))
 }
