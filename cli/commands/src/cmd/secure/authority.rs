@@ -8,9 +8,9 @@
 
 use anyhow::{Context, Result, ensure};
 use client::format::base64;
-use security::tls::read_trusted;
+use security::tls::{describe, read_trusted};
 
-use super::certificates::{Authority, new_authority};
+use super::certificates::{Authority, CA_NAME, new_authority};
 use super::directory::{Directory, read_text};
 use super::{CA, CA_KEY, NEXT_KEY, admin, save, settings, use_next_key};
 use crate::args::CaStep;
@@ -49,13 +49,13 @@ pub(super) fn run(dir: &Directory, step: CaStep) -> Result<()> {
         CaStep::Drop => {
             ensure!(!has_next, "the nodes still use the old CA; run `{command} switch` first");
             let own = Authority::read(&dir.path, CA_KEY)?;
-            let has_other =
-                read_trusted(trusted.as_bytes(), None)?.iter().any(|it| !own.chain.contains(it));
+            // With a CA that this command has not made, the other certificates may be those of its issuers.
+            let is_ours = describe(&own.certificate).is_some_and(|it| it.subject.contains(CA_NAME));
             ensure!(
-                has_other,
-                "{shown} has only the CA that is in use, so there is nothing to drop"
+                is_ours && read_trusted(trusted.as_bytes(), None)?.len() > 1,
+                "{shown} has no replaced CA, so there is nothing to drop; begin with `{command} add`"
             );
-            let only: String = own.chain.iter().map(|it| pem(it)).collect();
+            let only = pem(&own.certificate);
             check_brokers(dir, &own, &only, "copy its new certificate to it")?;
             save(&ca, &only)?;
             println!(

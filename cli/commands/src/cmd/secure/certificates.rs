@@ -18,8 +18,7 @@ use super::{CA, save};
 /// A CA with its key.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// The CA's certificate, and those of its issuers that `ca.pem` has.
-    pub(super) chain: Vec<CertificateDer<'static>>,
+    pub(super) certificate: CertificateDer<'static>,
 }
 
 /// A key and its certificate, in PEM.
@@ -39,7 +38,7 @@ pub(super) fn new_authority() -> Result<Pair> {
     let mut params = params(Vec::new(), CA_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let name = format!("Odradek CA {}", &random_text()[..TAG_LEN]);
+    let name = format!("{CA_NAME} {}", &random_text()[..TAG_LEN]);
     params.distinguished_name.push(DnType::CommonName, name);
     let key = new_key()?;
     Ok(Pair { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
@@ -64,10 +63,9 @@ impl Authority {
         let key = KeyPair::try_from(&identity.key).with_context(|| {
             format!("{name}: only RSA, P-256, P-384 and Ed25519 keys can sign certificates")
         })?;
-        Ok(Self {
-            issuer: Issuer::from_ca_cert_der(&identity.chain[0], key)?,
-            chain: identity.chain,
-        })
+        // The rest of the chain is whatever else the file has.
+        let certificate = identity.chain[0].clone();
+        Ok(Self { issuer: Issuer::from_ca_cert_der(&certificate, key)?, certificate })
     }
 
     /// Writes or renews the certificate of one node.
@@ -143,6 +141,7 @@ fn params(hosts: Vec<String>, days: u32) -> Result<CertificateParams> {
     Ok(params)
 }
 
+pub(super) const CA_NAME: &str = "Odradek CA";
 const CA_DAYS: u32 = 3650;
 const NODE_DAYS: u32 = 730;
 /// The length of the random part of a name.
