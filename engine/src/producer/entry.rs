@@ -70,6 +70,15 @@ impl ProducerEntry {
         self.marks.last().map(|mark| mark.last_offset)
     }
 
+    /// The cached batches after the last gap in their sequence. A gap may stand for a damaged batch, which a search
+    /// of the repaired log finds only if no older batch takes its place.
+    pub(super) fn marks_without_gap(&self) -> &[BatchMark] {
+        let is_gap = |pair: &[BatchMark]| {
+            pair[0].last_sequence != sequence_before(pair[1].first_sequence(), 1)
+        };
+        &self.marks[self.marks.windows(2).rposition(is_gap).map_or(0, |at| at + 1)..]
+    }
+
     /// The cached batch with exactly these sequence numbers.
     pub(super) fn find(&self, first_sequence: i32, last_sequence: i32) -> Option<AppendedBatch> {
         let same = |mark: &&BatchMark| {

@@ -51,7 +51,7 @@ pub(super) fn encode<'a>(
     file.extend_from_slice(&VERSION.to_be_bytes());
     file.resize(ENTRIES_AT, 0);
     for (id, entry) in entries {
-        for mark in entry.marks.iter().rev().take(marks_max).skip(1).rev() {
+        for mark in entry.marks_without_gap().iter().rev().take(marks_max).skip(1).rev() {
             // Kafka skips expired entries, so an older batch must not outlive the newest.
             let timestamp = mark.timestamp.min(entry.last_timestamp);
             put_entry(&mut file, (*id, entry), Some(mark), timestamp, None);

@@ -124,7 +124,7 @@ impl Repairer<'_> {
             return true;
         }
         if active.base == base {
-            // A snapshot has only each producer's last batch. The hole may have hidden an earlier one, which the
+            // Snapshots are compared only by each producer's last batch. The hole may have hidden an earlier one, which the
             // producer state needs in order to recognize a retry as a duplicate.
             return active.size() <= RECENT_BYTES;
         }

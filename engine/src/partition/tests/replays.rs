@@ -81,8 +81,9 @@ fn a_compacted_segment_that_is_cut_short_keeps_its_aborted_transactions() {
             (Kit::start(&rt).await.lead(compacted(), 1).await, unthrottled(&rt));
         partition.examine(&throttle).await.expect("examined");
         partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("replayed");
-        assert_eq!(partition.log.aborted(0, 1).await.expect("known").len(), 1);
+        // The cut has made the index's checksum void, so the index is not served before this.
         partition.examine(&throttle).await.expect("examined");
+        assert_eq!(partition.log.aborted(0, 1).await.expect("known").len(), 1);
         assert_eq!(ranges(&partition), [(2, 3)]);
     });
 }

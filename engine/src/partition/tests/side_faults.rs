@@ -139,7 +139,8 @@ fn a_batch_that_is_too_large_to_be_opened_is_found_by_its_time() {
     let (world, node) = world(4);
     on(&world, node, async |rt| {
         let kit = Kit::start(&rt).await;
-        let partition = kit.lead(TopicConfig::default(), 0).await;
+        let large = TopicConfig { max_message_bytes: 8 << 20, ..TopicConfig::default() };
+        let partition = kit.lead(large, 0).await;
         produce(&partition, batch_at(0, 1, 10, 5, None)).await;
         let compression = Compression::new(Codec::Zstd);
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
@@ -150,6 +151,7 @@ fn a_batch_that_is_too_large_to_be_opened_is_found_by_its_time() {
             builder.push(&NewRecord { timestamp, value, ..NewRecord::default() });
         }
         produce(&partition, Slice::from_vec(builder.build(&mut Codecs::default()))).await;
+        partition.set_config(&Rc::new(TopicConfig::default()));
         for query in [OffsetQuery::AtTime(now + 11), OffsetQuery::MaxTimestamp] {
             let found = partition.list_offset(query, ReadBound::HighWatermark).await;
             let found = found.expect("a response").expect("there");
