@@ -23,6 +23,12 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
+/// Whether clients see the topic as internal, so that their patterns leave it out.
+#[must_use]
+pub fn is_shown_as_internal(name: &str) -> bool {
+    is_internal(name) || name == config::DEFAULT_DEAD_LETTER_TOPIC
+}
+
 /// Whether the topic holds the brokers' own state, which means nothing to another cluster.
 #[must_use]
 pub fn is_of_brokers(name: &str) -> bool {

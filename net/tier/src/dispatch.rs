@@ -135,9 +135,10 @@ fn start(
         if let Err(reason) = &summary {
             logging::warn!("a job of `odradek tier` or `odradek topic` has failed: {reason}");
         }
-        if let Some(line) = audited {
+        if let Some(mut line) = audited {
             // A job that fails may have done a part of its work.
-            line.end(if summary.is_ok() { Outcome::Ok } else { Outcome::Unknown("JOB_FAILED") });
+            let failure = if line.line().is_dry_run { Outcome::Failed } else { Outcome::Unknown };
+            line.end(if summary.is_ok() { Outcome::Ok } else { failure("JOB_FAILED") });
         }
         drop(end.send(summary.map(|summary| report.finish(summary))));
     };

@@ -119,7 +119,7 @@ impl<'a> Page<'a> {
         let topic_authorized_operations = self.cx.allowed_operations(ResourceKind::Topic, name);
         let blank = DescribeTopicPartitionsResponseTopic {
             name: Some(name),
-            is_internal: names::is_internal(name),
+            is_internal: names::is_shown_as_internal(name),
             topic_authorized_operations,
             ..DescribeTopicPartitionsResponseTopic::default()
         };

@@ -384,7 +384,7 @@ fn known_topic<'a>(
         error_code: ErrorCode::NONE.into(),
         name: Some(&topic.name),
         topic_id: topic.id.0,
-        is_internal: names::is_internal(&topic.name),
+        is_internal: names::is_shown_as_internal(&topic.name),
         partitions: partitions.collect(),
         topic_authorized_operations,
     }

@@ -73,7 +73,9 @@ impl Target {
 }
 
 fn new_topic(name: &str) -> NewTopic {
-    let configs = [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+    // A compacted topic would reject the letters without a key.
+    let configs =
+        [(ENABLE, "true"), ("message.timestamp.type", "CreateTime"), ("cleanup.policy", "delete")];
     NewTopic {
         name: name.to_owned(),
         partitions: -1,
