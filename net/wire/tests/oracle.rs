@@ -37,6 +37,7 @@ const ONE_SIDED: &[&str] = &[
     ",expected_cluster_id:None,expected_node_id:-1,called_host:None",
     ",node_id:-1,has_other_host:false",
     ",probed:None",
+    ",highest_schema_id:0",
     ",unreached_by:None,is_unreachable:false",
     ",partition_max_bytes:0",
 ];
