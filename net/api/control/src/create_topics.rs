@@ -21,6 +21,9 @@ use super::authz::{CLUSTER, Operation, ResourceKind};
 pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
     let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER) || is_from_broker(cx);
     let allowed = |topic: &CreatableTopic<'_>| {
+        if cx.is_reserved_topic(topic.name) {
+            return false;
+        }
         // A broker's schema registry looks for its topic with a dry run.
         if may_all && !(request.validate_only && is_from_broker(cx)) {
             cx.note(Operation::Create, ResourceKind::Topic, topic.name);

@@ -37,6 +37,7 @@ fn may_undelete(cx: &Cx, request: &ManageTierRequest) -> bool {
     let old = request.topic.as_deref().unwrap_or_default();
     let new = request.new_name.as_deref().unwrap_or(old);
     cx.allows(Operation::Read, ResourceKind::Topic, old)
+        && !cx.is_reserved_topic(new)
         && (cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER)
             || cx.allows(Operation::Create, ResourceKind::Topic, new))
 }

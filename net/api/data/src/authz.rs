@@ -110,6 +110,16 @@ impl Cx {
             && self.is_registrys_topic(name)
     }
 
+    /// Whether only a node may make a topic of this name, whatever the principal may create. Automatic creation
+    /// needs no such check, because the client then chooses neither the topic's shape nor its records.
+    pub fn is_reserved_topic(&self, name: &str) -> bool {
+        let is_reserved = self.is_registrys_topic(name) && !self.is_node();
+        if is_reserved {
+            self.log_denial(Operation::Create, ResourceKind::Topic, name);
+        }
+        is_reserved
+    }
+
     /// Whether this is `_schemas`, and no other registry than the brokers' may write it.
     #[inline]
     pub(crate) fn is_registrys_topic(&self, name: &str) -> bool {

@@ -28,8 +28,10 @@ pub(super) async fn missing_topics(
 ) {
     let mut topics = std::mem::take(&mut outcome.missing_topics);
     let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER);
-    let is_denied =
-        |name: &&str| !may_all && !cx.allows(Operation::Create, ResourceKind::Topic, name);
+    let is_denied = |name: &&str| {
+        cx.is_reserved_topic(name)
+            || !may_all && !cx.allows(Operation::Create, ResourceKind::Topic, name)
+    };
     let denied: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).filter(is_denied).collect();
     if !denied.is_empty() {
         let mut statuses = outcome.statuses.iter_mut();

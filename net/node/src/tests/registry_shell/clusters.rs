@@ -229,6 +229,7 @@ fn a_wildcard_allows_reading_the_topic_but_no_change() {
         let (alice, denied) =
             (&mut log_in(&rt, addr, "alice").await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         assert_eq!(fetch(alice, "_schemas", 0, 0, 0).await.0, ErrorCode::NONE);
+        assert_eq!(alice.create("_schemas", 2, &[]).await, denied);
         assert_eq!(produce(alice, "_schemas", 0, &["x"]).await.0, denied);
         let change = ("unclean.leader.election.enable", 0, Some("true"));
         assert_eq!(alter(alice, (2, "_schemas"), change, false).await.0, denied);
