@@ -170,7 +170,8 @@ fn options() -> ControllerOptions {
         cluster_id: CLUSTER.to_owned(),
         kraft_version: 1,
         session_timeout: SESSION_TIMEOUT,
-        config: Config::builder().build().expect("defaults"),
+        // Without a chosen factor, ours also records that a topic is to get three replicas.
+        config: Config::builder().set("default.replication.factor=1").build().expect("valid"),
     }
 }
 
