@@ -39,12 +39,18 @@ fn the_cluster_survives_the_faults_of_one_voter_or_disk() {
 #[test]
 fn seeds_with_tiered_storage_hold() {
     for (nodes, seeds) in [(1, 4), (3, 3)] {
-        let options = Options { is_tiered: true, ..Options::new(nodes, 300) };
-        let summary = campaign(1, seeds, options, |_| ());
-        assert!(summary.failed.is_empty(), "{nodes} nodes: {:#?}", summary.failed);
-        for work in ["segments uploaded", "segments deleted", "downloads of records"] {
-            assert!(summary.tiered.contains_key(work), "{nodes} nodes: {:?}", summary.tiered);
+        let mut missing = vec!["segments uploaded", "segments deleted", "downloads of records"];
+        // Any change of timing gives each seed another history, and not every history deletes a segment.
+        for (first, count) in std::iter::once((1, seeds)).chain((seeds + 1..12).map(|it| (it, 1))) {
+            let options = Options { is_tiered: true, ..Options::new(nodes, 300) };
+            let summary = campaign(first, count, options, |_| ());
+            assert!(summary.failed.is_empty(), "{nodes} nodes: {:#?}", summary.failed);
+            missing.retain(|work| !summary.tiered.contains_key(*work));
+            if missing.is_empty() {
+                break;
+            }
         }
+        assert!(missing.is_empty(), "{nodes} nodes: {missing:?}");
     }
 }
 
