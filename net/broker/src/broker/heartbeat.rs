@@ -179,7 +179,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
             Err(_) => {}
         }
         let applied = broker.replica.committed(|loader| loader.image().provenance());
-        if let Some(ahead_ms) = clock.check(applied, broker.core.checked_ms()) {
+        // The records' time lags after a downtime, so a clock that is ahead of it is left to `checked_time`.
+        if let Some(ahead_ms @ ..0) = clock.check(applied, broker.core.rt.wall_ms()) {
             logging::warn!(
                 ahead_ms,
                 "this node's clock differs from the active controller's by more than a minute, so \
