@@ -86,6 +86,15 @@ pub fn older_node(image: &Image) -> Option<BrokerId> {
     brokers.map(|it| it.id).chain(controllers.map(|it| it.id)).next()
 }
 
+/// What the operator is told about an [`older_node`].
+#[must_use]
+pub fn not_kept_beside(node: BrokerId) -> String {
+    format!(
+        "deleted topics are not kept, because node {node} is Apache Kafka or an older Odradek; upgrade it, or \
+         run `odradek node remove {node}` if it is gone for good"
+    )
+}
+
 /// Whether the metadata remembers any deletion.
 #[must_use]
 pub fn has_any(image: &Image) -> bool {
@@ -240,11 +249,12 @@ impl Controller {
         now_ms: i64,
         left_out: &mut Vec<(TopicId, Rejection)>,
     ) -> Vec<MetadataRecord> {
+        if gone.is_empty() || grace_end(&self.config, now_ms, now_ms).is_none() {
+            return Vec::new();
+        }
         // Such a node would delete its replicas and its groups' offsets at once.
-        if gone.is_empty()
-            || grace_end(&self.config, now_ms, now_ms).is_none()
-            || older_node(&self.image).is_some()
-        {
+        if let Some(node) = older_node(&self.image) {
+            tracing::warn!("{}", not_kept_beside(node));
             return Vec::new();
         }
         let (mut room, mut records) = (Room::default(), Vec::new());

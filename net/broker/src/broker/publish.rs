@@ -160,6 +160,9 @@ impl Serve<BrokerCore> for DeletePartitions {
                     let open =
                         core.partitions.open(key).ok().filter(|_| removal == Removal::Delete);
                     open.iter().for_each(|it| it.release_remote_segments());
+                    if let Some(deleted) = deleted.as_ref().filter(|_| open.is_none()) {
+                        kept::keep_offline(&core, deleted, key).await;
+                    }
                     match deleted.clone().zip(open) {
                         Some(log) => {
                             detach(&core, topic, key);

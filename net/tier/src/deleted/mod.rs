@@ -8,7 +8,9 @@ use engine::tier::record::SegmentState;
 use lean::{Sort, SortedMap, SortedSet, join_all};
 use net_core::calls::Failure;
 use operations::words;
-use replication::controller::kept::{Deleted, DeletedPartition, grace_end, older_node};
+use replication::controller::kept::{
+    Deleted, DeletedPartition, grace_end, not_kept_beside, older_node,
+};
 use replication::controller::restore::Undelete;
 use replication::controller::tier::deleted_at;
 use replication::features::KEEPS_DELETED;
@@ -119,6 +121,9 @@ impl Holders {
                     "partition {index} needs brokers that were in sync and do not respond; start {}",
                     words::ids(&absent)
                 )),
+                _ if partition.complete.is_empty() => Some(format!(
+                    "partition {index} had all its records only on brokers that have left the cluster"
+                )),
                 (_, true) => Some(format!(
                     "no broker that was in sync still has partition {index}; their events and logs say why"
                 )),
@@ -156,9 +161,10 @@ async fn listed_by(
 /// The deleted topics on the disks and in the store, as one list.
 pub(super) async fn list(task: Task<'_>) -> Result<ManageTierResponse, String> {
     let (core, mut ledgers) = (task.core, Ledgers::default());
-    let keeps = older_node(&core.image()).is_none();
-    task.report
-        .count("grace_ms", if keeps { core.config().tier_settings().delete_grace_ms } else { 0 });
+    let (older, grace_ms) =
+        (older_node(&core.image()), core.config().tier_settings().delete_grace_ms);
+    task.report.count("grace_ms", if older.is_none() { grace_ms } else { 0 });
+    older.into_iter().for_each(|node| task.report.note("older_node", not_kept_beside(node)));
     if task.request.is_dry_run {
         task.report.finish(String::new());
         return Ok(task.report.response());

@@ -144,6 +144,7 @@ fn send(conn: &mut Conn, request: &ManageTierRequest) -> Result<ManageTierRespon
 /// Whether this is the message with which an older broker rejects an action that it lacks.
 fn is_from_older_broker(why: &str, request: &ManageTierRequest) -> bool {
     why == format!("action {} is unknown", request.action)
+        || request.action == action::LIST_DELETED && why.starts_with("this node has no store")
 }
 
 fn figure(report: &ManageTierResponse, name: &str) -> Option<i64> {

@@ -21,7 +21,10 @@ pub(super) fn list(cluster: &mut Cluster, as_json: bool) -> Result<()> {
             ["TOPIC", "ID", "PARTITIONS", "AGE", "KEPT-FOR", "ON-DISKS", "IN-STORE", "STATE"];
         print(&head, report.deleted.iter().map(row).collect());
     }
-    report.findings.iter().for_each(|it| eprintln!("problem: {}", printable(&it.message)));
+    for it in &report.findings {
+        let label = if it.is_problem { "problem" } else { "note" };
+        eprintln!("{label}: {}", printable(&it.message));
+    }
     fail_for(&report.findings)
 }
 

@@ -11,10 +11,13 @@ use engine::ids::{Offset, PartitionId};
 use engine::log::dir::LogDir;
 use engine::partition::Partition;
 use futures_util::{StreamExt, stream};
+use net_core::calls::broker::HoldingDir;
 use net_core::core::Core;
 use net_core::core::events::Event;
+use net_core::core::partitions::{OfflineCause, OwnedPartition};
 use replication::controller::kept::{Deleted, State};
 use replication::controller::restore::{Undelete, origin_of};
+use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{Delta, Image, Topic};
 use wire::msg::manage_tier::{KeptReplica, ManageTierResponse};
@@ -43,6 +46,37 @@ pub(super) async fn keep_open(core: &Core, logs: Vec<(Rc<Deleted>, Rc<Partition>
     stream::iter(logs).map(keep).buffer_unordered(KEEPING_MAX).collect::<()>().await;
 }
 
+/// Before an offline replica is deleted: keeps it if this process has left its files alone, or else reports the loss.
+/// After a failure, nothing shows where its acknowledged records ended.
+pub(super) async fn keep_offline(core: &Core, deleted: &Deleted, key: PartitionKey) {
+    let Some(OwnedPartition::Offline { reason, cause, .. }) = core.partitions.owned(key) else {
+        return;
+    };
+    let (topic, partition) = (deleted.name.as_str(), key.partition.0);
+    let holder = core.partitions.location(key).map(|it| it.holder);
+    if let (OfflineCause::NoStore, Some(HoldingDir::Dir(index))) = (cause, holder)
+        && core.dirs[index].topic_of(topic, partition).await == Some(deleted.id)
+    {
+        keep_unopened(core, &core.dirs[index], deleted, (topic, partition)).await;
+    } else {
+        report_loss(core, topic, partition, &format!("it is offline: {reason}"));
+    }
+}
+
+async fn keep_unopened(
+    core: &Core,
+    dir: &Rc<LogDir>,
+    deleted: &Deleted,
+    (topic, partition): (&str, i32),
+) -> bool {
+    match dir.keep_unopened((topic, deleted.id), partition, deleted.deleted_ms).await {
+        Ok(true) => return true,
+        Ok(false) => report_loss(core, topic, partition, "nothing shows that it is complete"),
+        Err(error) => report_loss(core, topic, partition, &error.to_string()),
+    }
+    false
+}
+
 /// At the start: keeps or removes a partition's directory if `image` remembers the deletion of its topic. Returns
 /// whether the directory is gone from its place.
 pub(super) async fn settle_unopened(
@@ -54,12 +88,8 @@ pub(super) async fn settle_unopened(
     let id = dir.topic_of(topic, partition).await;
     let Some(deleted) = id.and_then(|id| Deleted::of(image, id)) else { return false };
     core.rt.report(|| Fact::Removed { topic: topic.to_owned(), partition });
-    if is_wanted(image, &deleted) {
-        match dir.keep_unopened((topic, deleted.id), partition, deleted.deleted_ms).await {
-            Ok(true) => return true,
-            Ok(false) => report_loss(core, topic, partition, "nothing shows that it is complete"),
-            Err(error) => report_loss(core, topic, partition, &error.to_string()),
-        }
+    if is_wanted(image, &deleted) && keep_unopened(core, dir, &deleted, (topic, partition)).await {
+        return true;
     }
     let discarded = dir.discard(topic, partition).await;
     if let Err(error) = &discarded {
