@@ -59,7 +59,10 @@ inter.broker.listener.name: {{ .Values.securityProtocol }}
 odradek.admin.listener: ":9644"
 log.dirs: /var/lib/kafka/data
 cores.count: $(POD_CPUS)
-default.replication.factor: {{ min 3 .Values.replicas }}
+{{- /* A lower factor would count as chosen, and its topics would keep it when the release grows. */}}
+{{- if ge (int .Values.replicas) 3 }}
+default.replication.factor: 3
+{{- end }}
 {{- if include "odradek.hasLogins" . }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
 {{- end }}
