@@ -12,8 +12,8 @@ pub(super) fn problem(survey: &Survey) -> Option<Problem> {
         some(nodes().map(|it| it.node_id))
     );
     let fix = format!(
-        "on the machine that has ca-key.pem: odradek secure upgrade DIR; node {} still lacks its \
-         round {round} of 3",
+        "on the machine that has ca-key.pem: odradek secure upgrade DIR; round {round} of 3 is \
+         due on node {}",
         some(nodes().filter(|it| it.node.secure_round == round).map(|it| it.node_id))
     );
     Some(Level::Warning.problem("admin-password", text, fix))

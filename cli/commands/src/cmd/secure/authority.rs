@@ -41,7 +41,8 @@ pub(super) fn run(dir: &Directory, step: CaStep) -> Result<()> {
             file.save()?;
             use_next_key(&dir.path)?;
             println!(
-                "{}: the admin's new certificate\n\nCopy each node's certificate to it. Then run:\n\n  \
+                "{}: the admin's new certificate. Replace every copy of this file.\n\n\
+                 Back up {CA_KEY}, which is new, and copy each node's certificate to it. Then run:\n\n  \
                  {command} drop",
                 file.path.display()
             );

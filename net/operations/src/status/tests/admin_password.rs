@@ -11,5 +11,5 @@ fn the_status_names_the_next_round_and_holds_up_no_restart() {
     let status = judge(&survey);
     assert_eq!((kinds(&status), status.is_well()), (vec!["admin-password"], true));
     let problem = &status.problems[0];
-    assert!(problem.fix.contains("node 2 still lacks its round 2"), "{problem:?}");
+    assert!(problem.fix.contains("round 2 of 3 is due on node 2"), "{problem:?}");
 }
