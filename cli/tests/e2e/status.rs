@@ -193,7 +193,8 @@ fn the_status_follows_a_cluster_through_its_failures() {
 #[test]
 fn a_grown_cluster_that_depends_on_one_node_is_not_well() {
     let (mut first, controller) = Broker::with_controller(&["offsets.topic.num.partitions=2"]);
-    add_lagging_group(first.address(), "old", "");
+    // Without a chosen factor, the topic would follow the cluster.
+    add_lagging_group(first.address(), "old", "--replication-factor 1");
     status(first.address(), "a lone node", |it| it["verdict"] == "well");
     let (second, mut third) = (join(2, &controller, &[]), join(3, &controller, &[]));
     let address = second.address();

@@ -50,11 +50,12 @@ fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
     await_offload(&broker, "history");
     let described = odradek(address, &format!("topic describe {METADATA}")).expect_success();
     assert!(described.contains("retention.ms"), "it has its own configs: {described}");
-    for line in
-        [format!("topic delete {METADATA}"), format!("topic alter {METADATA} --partitions 9")]
-    {
+    for (line, why) in [
+        (format!("topic delete {METADATA}"), "cannot be deleted"),
+        (format!("topic alter {METADATA} --partitions 9"), "must keep its"),
+    ] {
         let said = odradek(address, &line).expect_failure();
-        assert!(said.contains("the remote records of history would be lost"), "{said}");
+        assert!(said.contains(&format!("{METADATA} {why}")), "{said}");
     }
     let delete_records = || {
         let (admin, mut ends) = (client::admin(address), TopicPartitionList::new());
