@@ -150,7 +150,6 @@ fn a_batch_that_lies_is_rejected_and_writes_nothing() {
 fn a_decompression_bomb_is_bounded() {
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
-    // The broker must decompress a batch only if the topic requires another codec.
     create_topic(broker.address(), "bombed", 1, &[("compression.type", "lz4")]);
     let zeros = Record::of(vec![0; 300 << 20]).to(0);
     for codec in ["gzip", "zstd"] {
