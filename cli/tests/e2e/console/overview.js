@@ -9,7 +9,7 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   const { status } = (await api("GET", "/")).body;
   assert.deepEqual([status.verdict, status.nodes.length], ["at risk", 3]);
   assert.match(await page.innerText("#verdict"), /The cluster is at risk\s+.*single copy/);
-  assert.match(await page.innerText("#problems"), /odradek topic alter TOPIC --replication-factor 3/);
+  assert.match(await page.innerText("#problems"), /odradek topic alter overview --replication-factor 3/);
   assert.ok(await page.locator('#problems a[href^="/topics/"]').count());
   assert.ok(await page.locator("#problems button.copy").count());
   assert.equal(await page.locator("figure.chart").count(), 3);
