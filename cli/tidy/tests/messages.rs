@@ -26,7 +26,8 @@ const READERS: &[(&str, &str)] = &[
     ("cli/client/src/rejected.rs", "broker_misses_schema_id"),
     ("cli/commands/src/cmd/dev/process.rs", "was_removed"),
     ("cli/console/src/pages/overview/problems.rs", "parts"),
-    // Phrases that are no messages: the first lines of files, and the name of a measurement.
+    // Phrases that are no messages: the first lines of files, and the names of a CA and of a measurement.
+    ("cli/commands/src/cmd/secure/authority.rs", "has_our_subject"),
     ("cli/tune/src/files.rs", "is_own_script"),
     ("config/src/tier/file.rs", "ignored"),
     ("perf/src/limit/ceiling.rs", "is_of_one_stream"),

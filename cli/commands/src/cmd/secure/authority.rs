@@ -51,9 +51,8 @@ pub(super) fn run(dir: &Directory, step: CaStep) -> Result<()> {
             ensure!(!has_next, "the nodes still use the old CA; run `{command} switch` first");
             let own = Authority::read(&dir.path, CA_KEY)?;
             // With a CA that this command has not made, the other certificates may be those of its issuers.
-            let is_ours = describe(&own.certificate).is_some_and(|it| it.subject.contains(CA_NAME));
             ensure!(
-                is_ours && read_trusted(trusted.as_bytes(), None)?.len() > 1,
+                has_our_subject(&own) && read_trusted(trusted.as_bytes(), None)?.len() > 1,
                 "{shown} has no replaced CA, so there is nothing to drop; begin with `{command} add`"
             );
             let only = pem(&own.certificate);
@@ -66,6 +65,10 @@ pub(super) fn run(dir: &Directory, step: CaStep) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn has_our_subject(authority: &Authority) -> bool {
+    describe(&authority.certificate).is_some_and(|it| it.subject.contains(CA_NAME))
 }
 
 /// Checks that every registered broker accepts a certificate of `signer`, and has one from the CAs in `trusted`.
