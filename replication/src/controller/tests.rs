@@ -1112,6 +1112,9 @@ fn adopted_topics_keep_what_they_were() {
     }
     let configs = image.configs().get(&ConfigResource::topic("old")).expect("set");
     assert_eq!(configs["retention.ms"], "-1");
+    let hold =
+        image.configs().value(&ConfigResource::cluster_default(), super::tier::RETENTION_HOLD);
+    assert_eq!(hold, Some(&*i64::MAX.to_string()), "old records do not expire at once");
     let epoch = image.brokers().get(BrokerId(1)).expect("registered").epoch;
     let block = world.turn(|c, _| c.allocate_producer_ids(BrokerId(1), epoch)).outcome;
     assert_eq!(block.expect("a block").first, ProducerId(5001));

@@ -106,6 +106,18 @@ fn a_controller_whose_clock_is_behind_stops_no_other_nodes_retention() {
     assert_eq!(kept(&cluster)[1..], [false; 2]);
 }
 
+#[test]
+fn with_static_voters_a_shorter_retention_applies_only_once_all_brokers_have_it() {
+    let mut cluster = cluster([BOTH; 3], "auto.leader.rebalance.enable=true");
+    cluster.settings.push("log.retention.ms=15000".to_owned());
+    for node in 0..3 {
+        cluster.crash(node, Crash::Kill);
+        cluster.start(node);
+        cluster.pass(Duration::from_secs(20));
+        assert_eq!(kept(&cluster), [node < 2; 3], "after the restart of node {node}");
+    }
+}
+
 fn with_client<T: 'static>(
     node: &Whole,
     task: impl AsyncFnOnce(&mut Client, i64) -> T + 'static,
