@@ -43,13 +43,14 @@ impl Fate {
         if Undelete::of(image, topic).is_some() {
             return Self::Undecided(kept::UNDELETING);
         }
-        // The undeleted topic has copies of them all, and a purge of that topic would not reach the originals.
-        if Deleted::of(image, topic).is_some_and(|it| matches!(it.state, State::Undeleted(_))) {
-            return Self::Released;
-        }
         let Some(deleted_ms) = deleted_at(image, topic) else {
             return Self::Undecided(kept::MISSING);
         };
+        // The undeleted topic has copies of them all, and a purge of that topic would not reach the originals. That
+        // does not hold for a topic that had lost its tiering, whose deletion is not recorded above.
+        if Deleted::of(image, topic).is_some_and(|it| matches!(it.state, State::Undeleted(_))) {
+            return Self::Released;
+        }
         grace_end(config, deleted_ms, now_ms).map_or(Self::Released, Self::Grace)
     }
 }

@@ -95,6 +95,24 @@ fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_reco
 }
 
 #[test]
+fn the_undelete_of_a_topic_that_has_lost_its_tiering_destroys_no_remote_segment() {
+    let (mut broker, _store) = on_a_store(&SETTINGS[..2]);
+    create_topic(broker.address(), "__remote_log_metadata", 1, &[("retention.ms", "-1")]);
+    lose_tiering(&mut broker, &[], |_| ());
+    let address = broker.address();
+    assert_records(address, "history", 0..250);
+    let local_start = local_segments(&broker.data(), "history")[0];
+    odradek(address, "topic delete history").expect_success();
+    let undeleted = odradek(address, "topic undelete history");
+    let said = undeleted.out + &undeleted.err;
+    assert_eq!(undeleted.status.code(), Some(1), "{said}");
+    let remedy = said.split('`').find_map(|it| it.strip_prefix("odradek ")).expect("the remedy");
+    await_status(address, &["segments of topic history"]);
+    odradek(address, &remedy.replace("NEW-NAME", "older")).expect_success();
+    assert_records(address, "older", 0..local_start);
+}
+
+#[test]
 fn lost_remote_metadata_is_rebuilt_from_the_store() {
     let (mut broker, _store) = on_a_store(&SETTINGS);
     lose_tiering(&mut broker, &[], |_| ());

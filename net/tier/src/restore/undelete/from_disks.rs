@@ -57,6 +57,8 @@ pub(super) async fn run(
     let layout = deleted.layout(image).ok_or_else(|| deleted::not_kept(old))?;
     let configs = deleted.configs(image);
     let is_tiered = TopicConfig::enables_tiering(&configs);
+    let may_have_remote_records = task.with_store().is_ok()
+        && !TopicConfig::effective(&task.core.config(), &configs).cleanup_policy.compact;
     let (name, topic_id) = (undelete.name.clone(), undelete.copy.0);
     let mut new = RestoredTopic { name, topic_id, ..RestoredTopic::default() };
     let (mut holders, mut segments, mut ledgers) = <(Holders, Vec<_>, Ledgers)>::default();
@@ -67,6 +69,8 @@ pub(super) async fn run(
         if is_tiered {
             read_records(task.with_store()?, &mut ledgers).await?;
             segments = remote_segments(task, deleted, (&holders, &layout), &ledgers)?;
+        } else if may_have_remote_records {
+            report_remote_records(task, deleted, (&holders, &layout));
         }
         check_with_controller(task, &undelete, &new).await?;
         describe(task, &new, deleted.id, (&holders, &layout), &segments);
@@ -202,6 +206,22 @@ fn remote_segments(
         segments.extend(finished.iter().map(|it| (index, original(it))));
     }
     Ok(segments)
+}
+
+/// A topic that has lost `remote.storage.enable`, as in a recovery of the metadata, comes back without its remote records.
+fn report_remote_records(
+    task: Task<'_>,
+    Deleted { name, id, .. }: &Deleted,
+    (holders, layout): (&Holders, &[DeletedPartition]),
+) {
+    let mut replicas = (0..).zip(layout).flat_map(|(index, it)| holders.complete(*id, index, it));
+    if replicas.any(|it| it.local_start > it.log_start) {
+        let text = format!(
+            "topic {name} lacked remote.storage.enable=true, so its remote records stay in the store; \
+             afterwards, `odradek tier undelete {name} --id {id} --as NEW-NAME` brings them back"
+        );
+        task.report.problem("gap", text);
+    }
 }
 
 fn describe(
