@@ -8,6 +8,7 @@ use commands::args::{ConsoleArgs, DevArgs, ServeArgs};
 use tune::TuneArgs;
 
 use crate::check::CheckArgs;
+use crate::init::InitArgs;
 
 /// One core, one executor: an event-streaming broker that speaks Kafka's protocol.
 #[derive(Debug, Parser)]
@@ -27,6 +28,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Begin a cluster in this node's directories, once. All its nodes then start with `serve --join`.
+    Init(InitArgs),
     /// Check a node's configuration, and whether this machine is ready for it, without starting the node.
     Check(CheckArgs),
     /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.

@@ -6,6 +6,7 @@ mod adopt;
 mod args;
 mod check;
 mod consoles;
+mod init;
 mod loggers;
 mod manpages;
 mod metrics;
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> Result<ExitCode> {
     let done = match command {
         Command::Serve(_) => unreachable!("returned above"),
+        Command::Init(args) => return Ok(init::run(args)),
         Command::Check(args) => return Ok(check::run(&args)),
         Command::Dev(args) => consoles::run_dev(&args),
         Command::Console(args) => consoles::run(&args),

@@ -79,6 +79,13 @@ impl Site {
         Background { process: Running::start(command), output }
     }
 
+    /// Runs the page's `odradek init`, and returns its exit code.
+    fn init(&self) -> Option<i32> {
+        let at_once = ["--set", "odradek.cluster.listen.ms=0"].map(str::to_owned);
+        let mut init = self.spawn(&[&self.commands("Start")[0][..], &at_once].concat());
+        process::wait(&mut init.process.0, LIMIT)?.code()
+    }
+
     fn serve(&self, arguments: &[impl AsRef<str>]) -> Background {
         let node = self.spawn(arguments);
         node.prints("odradek ready on", 1);
@@ -160,8 +167,9 @@ fn in_sync(server: &str, topic: &str) {
 fn one_node_becomes_three_and_survives_new_disks() {
     let site = Site::new();
     let (one, two) = (site.address(1), site.address(2));
-    let (start, grow) = (site.commands("Start").remove(0), site.commands("Grow"));
-    let lone = site.serve(&start[..start.len() - 1]);
+    let (start, grow) = (site.commands("Start").remove(1), site.commands("Grow"));
+    let without_join = &start[..start.len() - 2];
+    let lone = site.serve(without_join);
     at(&one, "topic create orders --partitions 2", "").expect_success();
     at(&one, "produce orders", "before\n").expect_success();
     let read = "consume orders --group g --from-beginning --exit-at-end";
@@ -171,6 +179,7 @@ fn one_node_becomes_three_and_survives_new_disks() {
     assert!(too_early.err.contains("restart it with --cluster") && !site.data(2).exists());
     lone.stop();
 
+    assert_eq!(site.init(), Some(0));
     let first = site.serve(&start);
     let (second, third) = (site.serve(&grow[0]), site.serve(&grow[1]));
     all_vote(&one, &[1, 2, 3].map(|machine| site.data(machine)));
@@ -189,9 +198,8 @@ fn one_node_becomes_three_and_survives_new_disks() {
     at(&two, "produce orders", "meanwhile\n").expect_success();
     assert_eq!(at(&two, read, "").expect_success(), "meanwhile\n");
     fs::remove_dir_all(site.data(1)).expect("it is there");
-    let mut replace = site.commands("Replace a disk").remove(0);
-    // The harder case: the operator repeats the node's first command, which had no `--join`.
-    replace.truncate(replace.iter().position(|it| it == "--join").expect("the manual has it"));
+    // The harder case: the node's command has `--cluster` in place of `--join`.
+    let mut replace = [without_join, &["--cluster".to_owned()]].concat();
     // The others must call in time on a busy machine too.
     replace.extend(["--set", "odradek.cluster.listen.ms=60000"].map(str::to_owned));
     let first = site.serve(&replace);
@@ -221,6 +229,20 @@ fn one_node_becomes_three_and_survives_new_disks() {
     drop(first);
 }
 
+#[test]
+fn a_first_node_that_has_lost_its_disk_begins_no_second_cluster() {
+    let site = Site::new();
+    let start = site.commands("Start").remove(1);
+    assert_eq!([site.init(), site.init()], [Some(0), Some(3)]);
+    site.serve(&start).stop();
+    fs::remove_dir_all(site.data(1)).expect("it is there");
+    let emptied = site.spawn(&start);
+    emptied.prints("waiting to join the cluster", 1);
+    let said = emptied.said();
+    assert!(!said.contains("odradek ready on"), "{said}");
+    assert!(!site.data(1).join("meta.properties").exists());
+}
+
 /// Waits until the topic `orders` has exactly these lines, when they are sorted.
 fn in_order(server: &str, expected: &str) {
     eventually("all records are read", LIMIT, || {
@@ -237,7 +259,8 @@ fn all_nodes_move_to_new_addresses_at_once() {
         return;
     }
     let site = Site::new();
-    let (start, grow) = (site.commands("Start").remove(0), site.commands("Grow"));
+    let (start, grow) = (site.commands("Start").remove(1), site.commands("Grow"));
+    assert_eq!(site.init(), Some(0));
     let nodes = [&start, &grow[0], &grow[1]].map(|command| site.serve(command));
     let (old, directories) = (site.address(1), [1, 2, 3].map(|machine| site.data(machine)));
     all_vote(&old, &directories);
@@ -366,10 +389,9 @@ fn a_vote_that_is_lost_with_a_disk_is_reported_and_given_back() {
 #[test]
 fn a_running_cluster_is_secured_in_three_rounds() {
     let site = Site::new();
-    let (start, grow) = (site.commands("Start").remove(0), site.commands("Grow"));
-    let at_once = ["--set", "odradek.cluster.listen.ms=0"].map(str::to_owned);
-    let mut nodes = vec![site.serve(&[&start[..], &at_once].concat())];
-    nodes.extend([site.serve(&grow[0]), site.serve(&grow[1])]);
+    let (start, grow) = (site.commands("Start").remove(1), site.commands("Grow"));
+    assert_eq!(site.init(), Some(0));
+    let mut nodes = Vec::from([&start, &grow[0], &grow[1]].map(|command| site.serve(command)));
     let one = site.address(1);
     all_vote(&one, &[1, 2, 3].map(|machine| site.data(machine)));
     at(&one, "topic create orders", "").expect_success();

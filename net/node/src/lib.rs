@@ -13,6 +13,7 @@ pub mod adopt;
 mod audit_writer;
 pub mod boot;
 mod dispatch;
+pub mod init;
 mod limits;
 mod monitor;
 mod notify;

@@ -159,12 +159,19 @@ pub(super) fn core_count(config: &Config, cpus: &[usize], available: usize) -> u
 
 /// Starts a node to adopt partitions, and runs it until that is done.
 pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
+    run_once(config, |cores| boot::core_starts_to_adopt(config.clone(), cores, adoption))
+}
+
+/// Runs a node that ends by itself, without its HTTP ports. `starts` gets the number of cores.
+pub(crate) fn run_once(
+    config: &Config,
+    starts: impl FnOnce(usize) -> Vec<CoreStart>,
+) -> Result<(), ServeError> {
     leave_reserved_cpus(config)?;
     private::restrict_umask();
     volume::check(config)?;
     let available = thread::available_parallelism().map_or(1, usize::from);
-    let cores = config.core_count(available);
-    run_cores(config, boot::core_starts_to_adopt(config.clone(), cores, adoption), config.cpus())
+    run_cores(config, starts(config.core_count(available)), config.cpus())
 }
 
 fn run_cores(

@@ -156,7 +156,8 @@ pub struct ServeArgs {
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
     /// Let other nodes join this one. Its controller listens on the port after that of --listen.
-    /// With an empty data directory it rejoins its former cluster, or else begins a new one.
+    /// With an empty data directory it rejoins its former cluster, or else begins a new one. For a
+    /// lasting cluster, add --join with three addresses, or use `odradek init` instead.
     #[arg(long)]
     pub cluster: bool,
     /// Join the cluster of the node that clients reach at this address; commas separate several.

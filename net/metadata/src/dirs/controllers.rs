@@ -44,7 +44,9 @@ pub async fn write(
     outcomes.into_iter().reduce(Result::or).unwrap_or(Ok(()))
 }
 
-fn encode(addresses: &[HostPort]) -> String {
+/// The contents of the file.
+#[must_use]
+pub fn encode(addresses: &[HostPort]) -> String {
     let lines = addresses.iter().take(ADDRESSES_MAX).map(|address| format!("{address}\n"));
     std::iter::once(format!("{VERSION}\n")).chain(lines).collect()
 }
