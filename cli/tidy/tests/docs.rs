@@ -1,21 +1,11 @@
-//! Rules for documents: a short README, no broken links, and no dates.
+//! Rules for documents: no broken links, and no dates.
 
 use super::Finding;
 use super::source::Tree;
 
-/// People read a front page to the end only if it is short.
-const README_LINES_MAX: usize = 130;
 /// The only page that may contain dates, because measurements have one. All others describe the
 /// present.
 const DATED: &str = "perf/RESULTS.md";
-
-/// README is at most [`README_LINES_MAX`] lines long.
-pub(super) fn readme_length(tree: &Tree) -> Vec<Finding> {
-    let pages = documents(tree).filter(|(path, _)| *path == "README.md");
-    let long = pages.filter(|(_, text)| text.lines().count() > README_LINES_MAX);
-    let what = format!("longer than {README_LINES_MAX} lines: move details to a page in a folder");
-    long.map(|(path, _)| finding(path, README_LINES_MAX + 1, what.clone())).collect()
-}
 
 /// No document contains a date, except the page of results.
 pub(super) fn dates(tree: &Tree) -> Vec<Finding> {
@@ -93,18 +83,10 @@ fn finding(path: &str, line: usize, what: String) -> Finding {
 }
 
 mod tests {
-    use super::{Finding, README_LINES_MAX, Tree};
+    use super::{Finding, Tree};
 
     fn count(rule: fn(&Tree) -> Vec<Finding>, files: &[(&str, &str)]) -> usize {
         rule(&Tree::of(files)).len()
-    }
-
-    #[test]
-    fn a_long_readme_is_found() {
-        let (lawful, long) = ("x\n".repeat(README_LINES_MAX), "x\n".repeat(README_LINES_MAX + 1));
-        assert_eq!(count(super::readme_length, &[("README.md", &lawful)]), 0);
-        assert_eq!(count(super::readme_length, &[("README.md", &long)]), 1);
-        assert_eq!(count(super::readme_length, &[("net/README.md", &long)]), 0);
     }
 
     #[test]

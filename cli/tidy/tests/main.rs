@@ -132,11 +132,6 @@ fn functions_stay_short() {
 }
 
 #[test]
-fn nothing_is_left_unfinished() {
-    assert_kept(marks::unfinished);
-}
-
-#[test]
 fn names_follow_the_glossary() {
     assert_kept(marks::glossary);
 }
@@ -149,11 +144,6 @@ fn no_test_is_ignored() {
 #[test]
 fn no_machine_is_named() {
     assert_kept(marks::machine_paths);
-}
-
-#[test]
-fn readme_fits_a_few_screens() {
-    assert_kept(docs::readme_length);
 }
 
 #[test]

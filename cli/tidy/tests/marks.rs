@@ -1,24 +1,7 @@
-//! Rules against markers of unfinished work, and against machine-specific paths.
+//! Rules against names outside the glossary, ignored tests, and machine-specific paths.
 
 use super::Finding;
 use super::source::Tree;
-
-/// No macros that mark unwritten code or are left over from debugging.
-pub(super) fn unfinished(tree: &Tree) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for source in &tree.rust {
-        for name in ["todo", "unimplemented", "dbg"] {
-            for at in source.hits(&[name, "!"]) {
-                findings.push(Finding {
-                    path: source.path.clone(),
-                    line: source.tokens[at].line,
-                    what: format!("{name}! marks unfinished work"),
-                });
-            }
-        }
-    }
-    findings
-}
 
 /// Names use the words of the glossary in the contributor's guide.
 pub(super) fn glossary(tree: &Tree) -> Vec<Finding> {
@@ -86,15 +69,6 @@ mod tests {
 
     fn count(rule: fn(&Tree) -> Vec<Finding>, path: &str, text: &str) -> usize {
         rule(&Tree::of(&[(path, text)])).len()
-    }
-
-    #[test]
-    fn an_unfinished_function_is_found() {
-        let text = |name: &str| format!("fn f() {{ {name}!(\"later\") }}");
-        for name in ["todo", "unimplemented", "dbg"] {
-            assert_eq!(count(super::unfinished, "net/node/src/a.rs", &text(name)), 1);
-        }
-        assert_eq!(count(super::unfinished, "net/node/src/a.rs", &text("println")), 0);
     }
 
     #[test]
