@@ -15,6 +15,12 @@ use crate::args::SimArgs;
 
 /// Runs the seeds.
 pub(crate) fn run(args: &SimArgs) -> Result<()> {
+    if !cfg!(debug_assertions) {
+        eprintln!(
+            "warning: this binary has no debug assertions, so the simulator misses the faults that only \
+             they show; build it with `cargo build --profile checked`"
+        );
+    }
     let trace = args.trace.then_some(print_line as fn(&str));
     if let Some(kind) = args.sweep.sweep {
         return sweep(args, kind, trace);
