@@ -29,6 +29,7 @@ pub(crate) struct Growth {
 struct Row {
     node: String,
     figure: &'static str,
+    is_time: bool,
     samples: Vec<f64>,
     trend: Trend,
 }
@@ -129,7 +130,8 @@ fn rows(probes: &[Probe], samples: &[Samples]) -> Result<Vec<Row>> {
                 let count = samples.len();
                 format!("only {count} of {SAMPLES} samples were taken: give a longer --duration")
             })?;
-            rows.push(Row { node: probe.node.name.clone(), figure: gauge.name, samples, trend });
+            let (node, is_time) = (probe.node.name.clone(), gauge.is_time);
+            rows.push(Row { node, figure: gauge.name, is_time, samples, trend });
         }
     }
     Ok(rows)
@@ -143,6 +145,11 @@ impl Growth {
             format!("{} of {}: {}", row.figure, row.node, samples.join(", "))
         };
         self.rows.iter().filter(|row| row.trend.keeps_growing()).map(describe).collect()
+    }
+
+    /// The number of figures that keep growing, without the times.
+    pub(crate) fn leaks(&self) -> usize {
+        self.rows.iter().filter(|row| !row.is_time && row.trend.keeps_growing()).count()
     }
 
     pub(crate) fn table(&self) -> String {

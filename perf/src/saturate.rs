@@ -111,7 +111,7 @@ pub fn search(
         workload.produce.len() == 1,
         "the workload must have exactly one produce load, whose rate the search varies"
     );
-    let mut try_rate = |rate: f64| -> Result<(bool, RunResult)> {
+    narrow(first, workload.duration.0.as_secs_f64(), |rate| {
         let mut workload = workload.clone();
         workload.produce[0].rate = Some(rate);
         let options = RunOptions { turn: format!("{}/s", digits(rate)), ..options.clone() };
@@ -119,8 +119,16 @@ pub fn search(
         let kept = bound.is_kept(&result, rate);
         seen(rate, &result, kept);
         Ok((kept, result))
-    };
-    let (mut good, mut bad): (Option<(f64, RunResult)>, Option<f64>) = (None, None);
+    })
+}
+
+/// Doubles the rate until `try_rate` misses the bound, and then bisects. A run lasts `seconds`.
+fn narrow<T>(
+    first: f64,
+    seconds: f64,
+    mut try_rate: impl FnMut(f64) -> Result<(bool, T)>,
+) -> Result<Option<(f64, T)>> {
+    let (mut good, mut bad): (Option<(f64, T)>, Option<f64>) = (None, None);
     let mut rate = first;
     for _ in 0..STEPS_MAX {
         let (kept, result) = try_rate(rate)?;
@@ -136,7 +144,7 @@ pub fn search(
             Some(bad) => f64::midpoint(low, bad),
         };
         // Stop at a rate so low that nothing would be sent during the measurement: such a run proves nothing.
-        if rate * workload.duration.0.as_secs_f64() < 1.0 {
+        if rate * seconds < 1.0 {
             break;
         }
     }
@@ -150,6 +158,17 @@ const STEPS_MAX: usize = 24;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_highest_rate_is_the_last_that_kept_the_bound() {
+        let mut tried = Vec::new();
+        let best = narrow(10.0, 0.5, |rate| {
+            tried.push(rate);
+            Ok((rate <= 100.0, tried.len()))
+        });
+        assert_eq!(best.expect("no run fails"), Some((100.0, 7)));
+        assert_eq!(tried, [10.0, 20.0, 40.0, 80.0, 160.0, 120.0, 100.0, 110.0, 105.0]);
+    }
 
     #[test]
     fn bounds_are_read() {

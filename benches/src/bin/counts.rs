@@ -1,8 +1,9 @@
-//! Counts instructions, weighs and runs the `odradek` next to this program, and compares all with
-//! `benches/counts.toml`.
+//! Counts instructions, weighs and runs the `odradek` next to this program or in `ODRADEK_RELEASE_BIN`, and
+//! compares all with `benches/counts.toml`.
 //!
 //! ```text
-//! counts          compare all; fails where a count has risen by its limit
+//! counts          compare the binary's weight and single operations; fails where a count has risen by its limit
+//! counts whole    compare whole requests; these vary with the machine's other work, so a rise does not fail
 //! counts show     count and print, compare nothing
 //! counts renew    write what is counted to counts.toml
 //! ```
@@ -10,7 +11,7 @@
 //! `run CASE` and `cpu` are internal subcommands that it runs under valgrind. Callgrind's profiles
 //! stay in the folder `callgrind` next to the program, for `callgrind_annotate`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,6 +30,7 @@ fn main() -> ExitCode {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let done = match args[..] {
         [] => check(),
+        ["whole"] => whole(),
         ["show"] => show(),
         ["renew"] => renew(),
         ["run", name] => case(name).map(|case| {
@@ -39,7 +41,7 @@ fn main() -> ExitCode {
             println!("{}", callgrind::cpu());
             Ok(true)
         }
-        _ => Err("usage: counts [show | renew]".into()),
+        _ => Err("usage: counts [whole | show | renew]".into()),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,
@@ -67,7 +69,7 @@ fn check() -> Result<bool, Failure> {
         println!("{FILE} was counted on {there:?}, this is {here:?}: nothing is compared");
         return Ok(true);
     }
-    let comparisons = compare_all(&committed, &count_all()?);
+    let comparisons = compare_exact(&committed, &count_exact()?);
     comparisons.iter().for_each(print);
     let any = |verdict| comparisons.iter().any(|comparison| comparison.verdict() == verdict);
     let same_tools = other_tools.is_empty();
@@ -88,6 +90,12 @@ fn check() -> Result<bool, Failure> {
     Ok(!comparisons.iter().any(|it| it.verdict().fails(same_tools || it.limit_percent == 0)))
 }
 
+fn whole() -> Result<bool, Failure> {
+    let committed = CountsFile::load(Path::new(FILE))?;
+    compare_requests(&committed.per_100_requests, &count_whole()?).iter().for_each(print);
+    Ok(true)
+}
+
 fn show() -> Result<bool, Failure> {
     let now = count_all()?;
     for (case, count) in now.binary.iter().chain(&now.instructions).chain(&now.per_100_requests) {
@@ -99,29 +107,47 @@ fn show() -> Result<bool, Failure> {
 fn renew() -> Result<bool, Failure> {
     let now = count_all()?;
     if let Ok(before) = CountsFile::load(Path::new(FILE)) {
-        compare_all(&before, &now).iter().for_each(print);
+        compare_exact(&before, &now).iter().for_each(print);
+        compare_requests(&before.per_100_requests, &now.per_100_requests).iter().for_each(print);
     }
     now.store(Path::new(FILE))?;
     Ok(true)
 }
 
-fn compare_all(before: &CountsFile, now: &CountsFile) -> Vec<Comparison> {
+fn compare_exact(before: &CountsFile, now: &CountsFile) -> Vec<Comparison> {
     let weights = compare_weights(&before.binary, &now.binary);
-    let requests = compare_requests(&before.per_100_requests, &now.per_100_requests);
-    [weights, compare(&before.instructions, &now.instructions), requests].concat()
+    [weights, compare(&before.instructions, &now.instructions)].concat()
 }
 
 fn count_all() -> Result<CountsFile, Failure> {
+    let exact = count_exact()?;
+    Ok(CountsFile { per_100_requests: count_whole()?, ..exact })
+}
+
+/// The counts that are the same on a busy machine.
+fn count_exact() -> Result<CountsFile, Failure> {
     let program = env::current_exe()?;
-    let (broker, profiles) =
-        (program.with_file_name("odradek"), program.with_file_name("callgrind"));
-    fs::create_dir_all(&profiles)?;
     Ok(CountsFile {
         counted_with: callgrind::tools(&program)?,
-        binary: weigh(&broker)?,
-        instructions: count(&program, &profiles)?,
-        per_100_requests: count_requests(&broker, &profiles)?,
+        binary: weigh(&broker()?)?,
+        instructions: count(&program, &profiles()?)?,
+        per_100_requests: Counts::new(),
     })
+}
+
+fn count_whole() -> Result<Counts, Failure> {
+    Ok(count_requests(&broker()?, &profiles()?)?)
+}
+
+fn broker() -> Result<PathBuf, Failure> {
+    let beside = env::current_exe()?.with_file_name("odradek");
+    Ok(env::var_os("ODRADEK_RELEASE_BIN").map_or(beside, PathBuf::from))
+}
+
+fn profiles() -> Result<PathBuf, Failure> {
+    let profiles = env::current_exe()?.with_file_name("callgrind");
+    fs::create_dir_all(&profiles)?;
+    Ok(profiles)
 }
 
 /// Counts all cases, running one per CPU in parallel.

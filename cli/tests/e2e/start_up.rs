@@ -61,9 +61,12 @@ fn the_first_response_comes_quickly() {
 #[test]
 fn idling_costs_next_to_nothing() {
     let broker = Broker::own(&[]);
+    // The goals on an otherwise idle machine are 1 and 2 % of a core. Here the shares are only printed.
     let measure = || {
+        // A thread that polls instead of sleeping is always ready to run, however busy the machine is.
+        eventually("all threads sleep", raw::LIMIT, || broker.is_asleep().then_some(()));
         let (before, started) = (broker.processor_time(), Instant::now());
-        thread::sleep(Duration::from_secs(3));
+        thread::sleep(Duration::from_secs(2));
         (broker.processor_time() - before).as_secs_f64() / started.elapsed().as_secs_f64()
     };
     thread::sleep(Duration::from_secs(1));
@@ -83,9 +86,6 @@ fn idling_costs_next_to_nothing() {
     println!("idle: {alone:.3} of a core, {connected:.3} with 1000 connections, {memory} MiB");
     // With the 20 MiB of resident code of an idle release build, that is 64 MiB in all.
     assert!(memory <= 44, "{memory} MiB");
-    // The goals on an otherwise idle machine are 1 and 2 %. A broker that polls instead of sleeping
-    // takes a whole core, however busy the machine is.
-    assert!(alone <= 0.3 && connected <= 0.4, "{alone} {connected}");
 }
 
 #[test]

@@ -63,9 +63,14 @@ pub(super) fn run(mut args: GrowthArgs) -> Result<()> {
     for line in &growing {
         println!("GROWS  {line}");
     }
-    ensure!(growing.is_empty(), "figures that keep growing: {}, see above", growing.len());
+    let leaks = growth.leaks();
+    ensure!(leaks == 0, "figures that keep growing: {leaks}, see above");
     super::verdict(growth.run.faults().len())?;
-    println!("Nothing keeps growing.");
+    if growing.is_empty() {
+        println!("Nothing keeps growing.");
+    } else {
+        println!("Only CPU time keeps growing, which also depends on the machine's other work.");
+    }
     Ok(())
 }
 

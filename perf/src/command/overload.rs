@@ -96,8 +96,11 @@ pub(super) fn run(args: &OverloadArgs) -> Result<()> {
         print!("{}", table(&columns));
     }
     let faults: usize = columns.iter().map(Column::faults).sum();
-    ensure!(faults == 0, "missed goals and failed measurements: {faults}, see above");
-    if columns.iter().any(|column| column.must_meet_goals) {
+    ensure!(faults == 0, "missed goals for counts, and failed measurements: {faults}, see above");
+    let slow: usize = columns.iter().map(Column::slow_figures).sum();
+    if slow > 0 {
+        println!("Missed goals for times and rates, which depend on the machine: {slow}.");
+    } else if columns.iter().any(|column| column.must_meet_goals) {
         println!("Odradek has missed no goal.");
     }
     Ok(())

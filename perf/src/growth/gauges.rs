@@ -15,6 +15,8 @@ use crate::start::NodeView;
 pub(super) struct Gauge {
     pub(super) name: &'static str,
     pub(super) tolerance: Tolerance,
+    /// A time also depends on the machine's other work, so its growth is shown and is no fault.
+    pub(super) is_time: bool,
     read: fn(&mut Probe) -> Result<f64>,
 }
 
@@ -39,7 +41,7 @@ pub(super) const GAUGES: [Gauge; 5] = [
         Ok(series(&metrics_page(&probe.node.admin_address)?) as f64)
     }),
     // The same work takes a tenth more or less CPU time as a virtual machine's neighbours change.
-    gauge("% of a CPU", 1.0, 0.2, Probe::cpu_percent),
+    Gauge { is_time: true, ..gauge("% of a CPU", 1.0, 0.2, Probe::cpu_percent) },
 ];
 
 const fn gauge(
@@ -48,7 +50,7 @@ const fn gauge(
     share: f64,
     read: fn(&mut Probe) -> Result<f64>,
 ) -> Gauge {
-    Gauge { name, tolerance: Tolerance { absolute, share }, read }
+    Gauge { name, tolerance: Tolerance { absolute, share }, is_time: false, read }
 }
 
 impl Probe {

@@ -59,14 +59,21 @@ enum Unit {
     Bytes,
 }
 
-/// Ratios vary with the machine's other work, so their median counts. A stall or a kill is a fault
-/// even if it happens in only one round.
+/// Ratios vary with the machine's other work, so their median counts. A stall or a kill misses its
+/// goal even if it happens in only one round.
 #[derive(Clone, Copy, Debug)]
 enum Goal {
     None,
     MedianAtLeast(f64),
     MedianAtMost(f64),
     AlwaysAtMost(f64),
+}
+
+impl Figure {
+    /// A request that never gets a response is among the errors, so a stall counts too.
+    fn is_count(self) -> bool {
+        matches!(self, Self::IsrChanges | Self::Killed | Self::PeakMemory | Self::Errors)
+    }
 }
 
 impl Round {
@@ -93,11 +100,22 @@ impl Column {
         Spread::of(self.rounds.iter().filter_map(|round| round.get(figure)))
     }
 
-    /// The goals that this column's broker had to meet and has missed, and the measurements that failed.
-    pub(crate) fn faults(&self) -> usize {
+    /// The figures whose goals this column's broker had to meet and has missed.
+    fn missed(&self) -> impl Iterator<Item = Figure> {
         let missed = ROWS.iter().filter(|(figure, _, _, goal)| {
             self.must_meet_goals && self.spread(*figure).is_some_and(|it| !goal.is_met(it))
         });
+        missed.map(|row| row.0)
+    }
+
+    /// The missed goals for times and rates. These depend on the machine, so they are no faults.
+    pub(crate) fn slow_figures(&self) -> usize {
+        self.missed().filter(|figure| !figure.is_count()).count()
+    }
+
+    /// The missed goals for counts, and the measurements that failed.
+    pub(crate) fn faults(&self) -> usize {
+        let missed = self.missed().filter(|figure| figure.is_count());
         missed.count() + self.rounds.iter().map(|round| round.failures.len()).sum::<usize>()
     }
 
@@ -227,17 +245,27 @@ mod tests {
             (&[Figure::PeakMemory], limit, limit + 1.0),
         ] {
             for &figure in figures {
-                assert_eq!(column(figure, &[met]).faults(), 0, "{figure:?}");
-                assert_eq!(column(figure, &[missed]).faults(), 1, "{figure:?}");
+                assert_eq!(column(figure, &[met]).missed().count(), 0, "{figure:?}");
+                assert_eq!(column(figure, &[missed]).missed().count(), 1, "{figure:?}");
             }
         }
     }
 
     #[test]
+    fn no_time_and_no_rate_is_a_fault() {
+        for (figure, name, ..) in ROWS {
+            let is_count =
+                [Figure::IsrChanges, Figure::Killed, Figure::PeakMemory].contains(&figure);
+            assert_eq!(column(figure, &[0.0]).faults(), 0, "{name}");
+            assert_eq!(column(figure, &[1e12]).faults(), usize::from(is_count), "{name}");
+        }
+    }
+
+    #[test]
     fn one_bad_round_decides_a_stall_and_not_a_ratio() {
-        assert_eq!(column(Figure::Twice, &[0.95, 0.5, 1.0]).faults(), 0);
-        assert_eq!(column(Figure::Twice, &[0.85, 0.5, 1.0]).faults(), 1);
-        assert_eq!(column(Figure::LongestGap, &[1e6, 30e9, 1e6]).faults(), 1);
+        assert_eq!(column(Figure::Twice, &[0.95, 0.5, 1.0]).slow_figures(), 0);
+        assert_eq!(column(Figure::Twice, &[0.85, 0.5, 1.0]).slow_figures(), 1);
+        assert_eq!(column(Figure::LongestGap, &[1e6, 30e9, 1e6]).slow_figures(), 1);
         assert_eq!(column(Figure::Killed, &[0.0, 0.0, 1.0]).faults(), 1);
     }
 

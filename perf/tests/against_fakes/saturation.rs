@@ -1,4 +1,4 @@
-//! The search for the highest rate stops at the broker's capacity.
+//! The search for the highest rate judges real runs. Its unit test checks which rates it tries.
 
 use std::time::Duration;
 
@@ -18,18 +18,6 @@ fn found(bound: &str, lie: Lie) -> (Vec<(f64, bool)>, Option<f64>) {
     let mut tried = Vec::new();
     let best = search(&workload, &options, bound, |rate, _, kept| tried.push((rate, kept)));
     (tried, best.expect("the runs end").map(|(rate, _)| rate))
-}
-
-#[test]
-fn the_highest_rate_is_the_last_that_kept_the_bound() {
-    let (tried, best) = found("p50<60ms", Lie::None);
-    let best = best.expect("10 a second are few");
-    assert!(tried[0] == (10.0, true) && best < 105.0, "{tried:?}");
-    assert!(tried.iter().all(|(rate, kept)| *kept == (*rate <= best)), "{tried:?}");
-    // The final gap between the passing and the failing rate is small.
-    let broken = tried.iter().filter(|(_, kept)| !kept).map(|(rate, _)| *rate);
-    let lowest = broken.min_by(f64::total_cmp).expect("the broker has its limits");
-    assert!(lowest - best < lowest * 0.05, "{tried:?}");
 }
 
 #[test]

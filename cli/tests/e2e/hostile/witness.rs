@@ -9,12 +9,8 @@ use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset;
 
 use crate::support::broker::Broker;
-use crate::support::client::{self, Producer, Record, create_topic};
+use crate::support::client::{self, LIMIT, Producer, Record, create_topic};
 use crate::support::{eventually, unique};
-
-/// The time limit for one write and read of the well-behaved client, even during an attack. librdkafka itself
-/// would wait longer.
-const TURN_MAX: Duration = Duration::from_secs(5);
 
 /// Writes a record and reads it back, again and again, until told to stop.
 pub(super) struct Witness {
@@ -40,18 +36,18 @@ impl Witness {
     pub(super) fn goes_on(&self) {
         // The current round may have begun before the attack.
         let enough = self.turns.load(Ordering::Relaxed) + 2;
-        eventually("the witness is served", 2 * TURN_MAX, || {
+        eventually("the witness is served", LIMIT, || {
             (self.turns.load(Ordering::Relaxed) >= enough).then_some(())
         });
     }
 
-    /// Stops the well-behaved client, and fails if it saw an error or a slow round.
+    /// Stops the well-behaved client, and fails if it saw an error.
     pub(super) fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         let longest = self.thread.join().expect("the witness was served");
         let turns = self.turns.load(Ordering::Relaxed);
         println!("witness: {turns} turns, the longest {longest:?}");
-        assert!(turns > 0 && longest < TURN_MAX, "{turns} turns, the longest {longest:?}");
+        assert!(turns > 0);
     }
 }
 

@@ -272,6 +272,13 @@ impl Broker {
         process::processor_time(self.child.as_ref().expect("a broker of our own that runs"))
     }
 
+    /// Whether none of its threads runs, or waits for a CPU.
+    pub(crate) fn is_asleep(&self) -> bool {
+        let threads = fs::read_dir(self.proc("task")).expect("it runs").flatten();
+        let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("status")).ok());
+        !states.any(|status| status.contains("State:\tR"))
+    }
+
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }

@@ -178,28 +178,31 @@ fn a_pinned_core_runs_on_its_cpu(mode: IoMode) {
 fn yields_keep_a_busy_core_responsive(mode: IoMode) {
     let busy = main(|rt| async move {
         let stop = std::rc::Rc::new(std::cell::Cell::new(false));
+        let turns = std::rc::Rc::new(std::cell::Cell::new(0_u32));
         for _ in 0..4 {
             let (own, stop) = (rt.clone(), std::rc::Rc::clone(&stop));
+            let turns = std::rc::Rc::clone(&turns);
             rt.spawn("computes", async move {
                 while !stop.get() {
                     let began = Instant::now();
                     while began.elapsed() < Duration::from_micros(50) {}
+                    turns.set(turns.get() + 1);
                     own.yield_now().await;
                 }
             })
             .detach();
         }
-        let mut late = Vec::new();
+        let mut passed = Vec::new();
         for _ in 0..50 {
-            let due = Instant::now() + Duration::from_millis(1);
+            turns.set(0);
             rt.sleep(Duration::from_millis(1)).await;
-            late.push(due.elapsed());
+            passed.push(turns.get());
         }
         stop.set(true);
-        late.sort_unstable();
-        // The median delay should be about a millisecond. The limit is generous, because the test machine may
-        // be busy.
-        assert!(late[25] < Duration::from_millis(9), "{late:?}");
+        passed.sort_unstable();
+        // About 40 turns pass during a sleep. On a busy machine they are fewer, because a core that waits
+        // for a CPU makes none.
+        assert!(passed[25] < 200, "{passed:?}");
     });
     start_on(mode, vec![unpinned(busy)]).unwrap().join().unwrap();
 }

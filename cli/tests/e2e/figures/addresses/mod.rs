@@ -1,5 +1,6 @@
 //! Pods whose addresses change while DNS is up to 30 s late, and a leader that its followers cannot reach.
-//! Unlike the other figures, these fail if they miss their goals. They need root, iproute2 and iptables.
+//! A case fails if a record is lost, an error reaches the application, or writes never go on. A time beyond
+//! its goal is only marked. They need root, iproute2 and iptables.
 //!
 //! `ODRADEK_KILL_ROUNDS` sets the number of rounds. In a round, each case has a cluster of its own, and all
 //! run side by side.
@@ -27,7 +28,7 @@ struct Scene {
     round: usize,
 }
 
-/// A line of the result, and whether it meets its goal.
+/// A line of the result, and whether the case passes with it.
 type Figure = (String, bool);
 type Case = fn(&mut Scene) -> Vec<Figure>;
 
@@ -38,7 +39,7 @@ const CASES: [(&str, Case); 3] = [
 ];
 
 #[test]
-fn writes_go_on_within_the_goals() {
+fn writes_go_on() {
     if !is_wanted() {
         return;
     }
@@ -52,12 +53,12 @@ fn writes_go_on_within_the_goals() {
             let figures = measuring.join().unwrap_or_else(|_| vec![broken()]);
             println!("round {}: {name}", round + 1);
             for (text, is_met) in figures {
-                println!("    {} {text}", if is_met { "ok    " } else { "MISSED" });
+                println!("    {} {text}", if is_met { "ok    " } else { "FAILED" });
                 misses += usize::from(!is_met);
             }
         }
     }
-    assert_eq!(misses, 0, "goals were missed");
+    assert_eq!(misses, 0, "cases have failed");
 }
 
 fn measure(case: Case, round: usize) -> Vec<Figure> {
@@ -155,7 +156,8 @@ fn pause(of: &str, pause: &Range<Instant>, goal: Duration) -> Figure {
 }
 
 fn time(what: &str, measured: Option<Duration>, goal: Duration) -> Figure {
-    (format!("{what}: {}; goal: {goal:?}", shown(measured)), measured.is_some_and(|it| it <= goal))
+    let mark = if measured.is_some_and(|it| it <= goal) { "" } else { ", MISSED" };
+    (format!("{what}: {}; goal: {goal:?}{mark}", shown(measured)), measured.is_some())
 }
 
 fn shown(time: Option<Duration>) -> String {
