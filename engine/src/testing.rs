@@ -32,7 +32,7 @@ pub(crate) fn for_seeds<T>(
     (first..first + count).map(run_seed).collect()
 }
 
-/// Whether slow tests run their full form, as in `.ci/long slow`.
+/// Whether slow tests run their full form, as in `.ci/release slow`.
 pub(crate) fn is_slow_run() -> bool {
     std::env::var_os("ODRADEK_SLOW").is_some()
 }

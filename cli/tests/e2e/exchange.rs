@@ -15,7 +15,7 @@ use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{self, Record, consume, consumer, create_topic, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::needs::is_slow_run;
+use crate::support::needs::{is_left_to_slow_run, is_slow_run};
 use crate::support::process::{self, Finished};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -102,8 +102,12 @@ fn kafka_boots_on_our_directory_and_we_on_it_again() {
     assert_eq!(produce(broker.address(), &[], "new", &[Record::of("x").to(0)]), [(0, 1)]);
 }
 
+/// Its short form is `kafka_boots_on_our_directory_and_we_on_it_again`.
 #[test]
 fn we_boot_on_kafkas_directory() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     if is_slow_run() {
         return boot_on_all_of_kafkas_data_and_go_back(java);

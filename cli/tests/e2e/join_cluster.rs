@@ -83,8 +83,12 @@ fn our_broker_serves_under_kafkas_controller() {
     assert_serves(java, kafka.controller(), kafka.address());
 }
 
+/// Its short form is `our_broker_serves_under_kafkas_controller`.
 #[test]
 fn our_broker_joins_a_cluster_with_a_streams_group() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     let home = broker::home();
     let kafka =

@@ -1,7 +1,7 @@
 //! Small runs of the `odradek perf` measurements that stop and start nodes.
 //!
 //! The tests that write through three brokers first wait for a quiet disk, however small their load.
-//! `.ci/long slow` runs them, and the other tests are their short forms.
+//! `.ci/release slow-e2e` runs them, and the other tests are their short forms.
 
 use std::process::Command;
 use std::time::Duration;

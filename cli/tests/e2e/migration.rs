@@ -1,7 +1,7 @@
 //! A running cluster of three Apache Kafka nodes migrates to Odradek and back, node by node and
 //! under load, as `cli/manual/migrate.md` describes.
 //!
-//! `.ci/long slow` migrates there and back once. A long run repeats that, with more producers, topic
+//! `.ci/release slow-e2e` migrates there and back once. A long run repeats that, with more producers, topic
 //! creation and deletion, and load on every CPU:
 //!
 //! ```sh

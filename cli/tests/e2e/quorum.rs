@@ -12,6 +12,7 @@ use crate::replicas::{create, in_sync};
 use crate::support::broker::{self, Broker, free_port};
 use crate::support::client::{self, Record};
 use crate::support::java::Java;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::{eventually, process};
 
 pub(crate) const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
@@ -193,8 +194,12 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     assert_eq!(client::payloads(&read), [b"kept"]);
 }
 
+/// Its short form is `a_node_becomes_the_first_of_three_and_one_returns_without_its_disk`.
 #[test]
 fn the_last_of_three_controllers_is_made_the_only_voter() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     let three = Voters::new();
     let mut nodes = three.start(0..3);

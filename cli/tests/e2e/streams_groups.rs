@@ -1,5 +1,5 @@
 //! Kafka Streams with `group.protocol=streams`, and `kafka-streams-groups`. The test is long, and
-//! needs `ODRADEK_KILL_ROUNDS`: `.ci/long queues`.
+//! needs `ODRADEK_KILL_ROUNDS`: `.ci/search MINUTES queues`.
 
 use rdkafka::message::{Message as _, OwnedMessage};
 use rdkafka::topic_partition_list::Offset;

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::support::broker::{self, Broker, binary};
 use crate::support::client::{LIMIT, Record, create_topic, produce};
 use crate::support::java::Java;
-use crate::support::needs::is_slow_run;
+use crate::support::needs::{is_left_to_slow_run, is_slow_run};
 use crate::support::process::{self, Finished};
 use crate::support::{eventually, unique};
 
@@ -204,8 +204,12 @@ fn walk(scripts: Scripts) {
     assert!(walk.broker.log().lines().all(|line| !line.contains("ERROR")));
 }
 
+/// Its short form is `the_classic_walkthrough_works_with_ours`.
 #[test]
 fn the_classic_walkthrough_works_with_kafkas_programs() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     walk(Scripts::Kafkas(java));
 }
@@ -413,7 +417,7 @@ fn both_print_the_same_of_everything_else() {
 }
 
 /// Compares the command lines that `is_meant` selects. Each one loads a Java tool, so they are split
-/// over two tests, and only `.ci/long slow` runs more than every fourth.
+/// over two tests, and only `.ci/release slow-e2e` runs more than every eighth.
 fn print_the_same(is_meant: impl Fn(&str) -> bool) {
     let Some(java) = Java::get() else { return };
     let (kafkas, ours, home) = (Scripts::Kafkas(java), Scripts::ours(), broker::home());
@@ -421,7 +425,7 @@ fn print_the_same(is_meant: impl Fn(&str) -> bool) {
     furnished(&broker, &ours, home.path());
     let mut differences = Vec::new();
     let rows = ALIKE.iter().filter(|row| is_meant(row.0));
-    for &(script, arguments, only_code) in rows.step_by(if is_slow_run() { 1 } else { 4 }) {
+    for &(script, arguments, only_code) in rows.step_by(if is_slow_run() { 1 } else { 8 }) {
         let arguments = arguments.replace("HOME", &home.path().display().to_string());
         let mut arguments: Vec<&str> = arguments.split_whitespace().collect();
         arguments.extend(["--bootstrap-server", broker.address()]);

@@ -1,6 +1,6 @@
 //! Where io_uring is blocked, a node falls back to epoll and keeps its promises.
 //!
-//! Some tests of other modules run here again under a seccomp filter. `.ci/long epoll` runs all of them so.
+//! Some tests of other modules run here again under a seccomp filter. `.ci/release epoll` runs all of them so.
 
 use std::process::Command;
 use std::time::Duration;

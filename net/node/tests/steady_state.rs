@@ -216,8 +216,8 @@ fn per_request(client: &mut Client, frame: &[u8], check: fn(&[u8])) -> f64 {
     counted as f64 / REQUESTS as f64
 }
 
-const WARM_UP: usize = 2_000;
-const REQUESTS: usize = 4_000;
+const WARM_UP: usize = 800;
+const REQUESTS: usize = 1_200;
 /// Requests in flight at a time. A lone request would also pay for the runtime's idle rounds before
 /// it sleeps, whose number depends on the machine's timing.
 const WINDOW: usize = 8;

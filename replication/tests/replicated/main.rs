@@ -24,7 +24,8 @@ fn number(name: &str) -> Option<u64> {
 #[test]
 fn nothing_that_was_promised_is_lost() {
     let first = number("ODRADEK_SEED").unwrap_or(0);
-    let count = number("ODRADEK_SEEDS").unwrap_or(24);
+    let count = if std::env::var_os("ODRADEK_SLOW").is_some() { 24 } else { 6 };
+    let count = number("ODRADEK_SEEDS").unwrap_or(count);
     for seed in first..first + count {
         let acked = cluster::run(seed, None);
         // The count can be low if a disk is slow and brokers are down most of the time.

@@ -1,4 +1,4 @@
-//! The console's figures in perf/FEATURES.md. They print times, and run only in `.ci/long console`.
+//! The console's figures in perf/FEATURES.md. They print times, and run only in `.ci/measure console`.
 
 use std::fs;
 use std::io::Write;

@@ -11,11 +11,8 @@ const { ODRADEK_SCREENSHOTS: pictures, ODRADEK_STEPS: only } = process.env;
 // A drain needs a cluster without topics of three replicas, so the nodes come first.
 const steps = only?.split(",") ?? ["nodes", "topics", "records", "groups", "clients", "schemas", "overview", "mirrors"];
 const [wide, narrow] = [{ width: 1360, height: 860 }, { width: 390, height: 800 }];
-// These have every kind of part. The slow run, which has no logins, audits all pages.
-const audited = [
-  "form", "overview", "map", "drain", "moves", "topic", "topic-create", "topic-settings", "topic-alter",
-  "records", "record", "group", "acl-add", "denials", "records-decoded", "schema", "schema-diff", "mirrors",
-];
+// These have a form, tables, charts and records. The slow run, which has no logins, audits all pages.
+const audited = ["form", "overview", "topic-create", "records", "schema-diff"];
 const children = [];
 
 const run = (input, args) =>

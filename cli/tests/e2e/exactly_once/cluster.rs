@@ -15,6 +15,7 @@ use crate::support::broker::{Broker, home};
 use crate::support::client::{self, LIMIT, Record, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::raw::{self, Bytes};
 
 /// Partitions per topic, so that each of the three brokers leads one.
@@ -124,8 +125,12 @@ fn transactions_span_our_broker_and_apache_kafkas() {
     assert_eq!(leaders("__transaction_state", &coordinating), [1, 2].into());
 }
 
+/// Its short form is `transactions_over_several_brokers_are_whole_also_when_one_is_killed`.
 #[test]
 fn java_copies_exactly_once_while_a_broker_is_killed() {
+    if is_left_to_slow_run() {
+        return;
+    }
     const EACH: usize = 500;
     let Some(java) = Java::get() else { return };
     let (mut brokers, all) = cluster();

@@ -1,10 +1,11 @@
 //! The figures on operating a cluster in `perf/CLUSTERS.md`, measured on real processes.
 //!
 //! Most of these tests assert counts and only print times. Each takes minutes and needs the machine for
-//! itself, so they run only if `ODRADEK_FIGURES` is set, as `.ci/long` does:
+//! itself, so they run only if `ODRADEK_FIGURES` is set, as `.ci/measure` does:
 //!
 //! ```sh
-//! .ci/long restart upgrade grow share overload addresses
+//! .ci/measure restart grow share overload-clients addresses
+//! .ci/release upgrade
 //! ```
 
 mod addresses;

@@ -6,6 +6,7 @@ use std::process::Command;
 use super::Programs;
 use crate::support::broker::binary;
 use crate::support::client::{LIMIT, create_topic};
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::{process, unique};
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
@@ -126,8 +127,13 @@ fn client_metrics_are_listed_and_kept() {
 }
 
 /// Our `kafka-configs` and Kafka's print the same description for every kind of entity.
+///
+/// Its short form is `a_topics_configs_change`.
 #[test]
 fn our_program_says_what_kafkas_does() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(programs) = Programs::own() else { return };
     let topic = unique("java-described");
     create_topic(programs.address(), &topic, 1, &[("retention.ms", "1000000")]);

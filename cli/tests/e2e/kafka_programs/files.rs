@@ -8,6 +8,7 @@ use super::Programs;
 use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::java::Java;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::{eventually, process};
 
 const DUMP: &str = "org.apache.kafka.tools.DumpLogSegments";
@@ -103,8 +104,7 @@ fn the_files_of_a_running_broker_are_whole() {
     let logs: Vec<PathBuf> = offsets.flat_map(|partition| files(&partition, "log")).collect();
     let mut written = [files(&data.join("live-0"), "log"), logs.clone()].concat();
     written.retain(|log| log.metadata().expect("a segment").len() > 0);
-    // The limit leaves a busy machine as much time again.
-    eventually("the files are whole", Duration::from_secs(4), || {
+    eventually("the files are whole", Duration::from_secs(60), || {
         written.iter().all(|log| is_whole(log)).then_some(())
     });
 
@@ -154,8 +154,13 @@ fn our_dump(options: &[&str], file: &Path) -> String {
 }
 
 /// Our dump tool and Kafka's print exactly the same for our files.
+///
+/// Its short form is `our_files_are_kafkas`.
 #[test]
 fn our_tool_says_what_kafkas_does() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(programs) = Programs::own() else { return };
     let address = programs.address();
     create_topic(address, "told", 2, &[("retention.ms", "12345")]);

@@ -6,6 +6,7 @@ use super::Programs;
 use crate::support::broker::data_of;
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::java::Java;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::unique;
 
 const CONSOLE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
@@ -168,8 +169,12 @@ fn a_consumer_group_is_read_described_and_deleted() {
     }
 }
 
+/// Its short form is `a_group_is_read_described_reset_and_deleted`.
 #[test]
 fn a_consumer_group_is_reset() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(programs) = Programs::own() else { return };
     let (topic, group) = (filled(&programs), unique("java-group"));
     read_by("consumer", &programs, &topic, &group, "10");

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::Programs;
 use crate::support::client::{self, Record, create_topic};
-use crate::support::needs::is_slow_run;
+use crate::support::needs::{is_left_to_slow_run, is_slow_run};
 use crate::support::{eventually, process, unique};
 
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
@@ -176,8 +176,12 @@ fn members_change_over_to_the_other_protocol_one_by_one() {
     }
 }
 
+/// Its short form is `each_record_is_taken_once_over_rebalances`.
 #[test]
 fn members_that_are_killed_or_asleep_are_replaced() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(programs) = Programs::own() else { return };
     // The consumer protocol's sessions last 45 s.
     for protocol in ["classic"].into_iter().chain(is_slow_run().then_some("consumer")) {

@@ -1,6 +1,6 @@
 //! A cluster with Kerberos migrates from Apache Kafka node by node, under load, with the same settings.
 //!
-//! Only `.ci/long kerberos` runs it. The checks `migrations-*` select tests by the word "migration", so
+//! Only `.ci/search MINUTES kerberos` runs it. The parts `migration` select tests by the word "migration", so
 //! no name here has it.
 
 use std::fs::{self, File};

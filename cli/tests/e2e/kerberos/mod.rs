@@ -1,4 +1,4 @@
-//! Kerberos (SASL/GSSAPI) with a real KDC. `.ci/long kerberos` also runs the slow tests.
+//! Kerberos (SASL/GSSAPI) with a real KDC. `.ci/release slow-e2e` also runs the slow tests.
 
 mod cluster;
 mod from_kafka;

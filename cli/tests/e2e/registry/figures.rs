@@ -1,4 +1,4 @@
-//! The start of a node with 20 000 schemas, and its lookups a second: `.ci/long registry-figures`.
+//! The start of a node with 20 000 schemas, and its lookups a second: `.ci/measure registry`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

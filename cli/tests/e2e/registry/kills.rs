@@ -1,5 +1,5 @@
 //! `kill -9` of nodes while clients register schemas at all three. `ODRADEK_KILL_ROUNDS` sets the number
-//! of kills: `.ci/long registry-kills`.
+//! of kills: `.ci/search MINUTES registry`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Kafka and Odradek get the same requests, and must return the same responses.
 //!
 //! Each request goes in every version to a leader and a follower, from a super user and from a user
-//! with ACLs, with valid, missing, denied and malformed names. The comparison is `.ci/long responses`.
+//! with ACLs, with valid, missing, denied and malformed names. The comparison is `.ci/search MINUTES responses`.
 //! The other tests keep some of Kafka's responses in the gate.
 
 mod allowed;

@@ -5,7 +5,7 @@
 //! always. It prints `got VALUE COUNT` for each delivery, and `done VALUE` once the broker has
 //! confirmed an acceptance or a rejection.
 //!
-//! The gate runs `commands` and Java's workers. The other tests need `ODRADEK_KILL_ROUNDS`: `.ci/long queues`.
+//! The gate runs `commands` and Java's workers. The other tests need `ODRADEK_KILL_ROUNDS`: `.ci/search MINUTES queues`.
 
 mod commands;
 mod directories;

@@ -111,7 +111,7 @@ pub(crate) fn skip_without_devices() {
     skip(need, remedy);
 }
 
-/// Whether slow tests run their full form, as in `.ci/long slow`.
+/// Whether slow tests run their full form, as in `.ci/release slow`.
 pub(crate) fn is_slow_run() -> bool {
     env::var_os("ODRADEK_SLOW").is_some()
 }
@@ -124,9 +124,9 @@ pub(crate) fn is_left_to_slow_run() -> bool {
     !is_slow_run()
 }
 
-/// Lists the calling test as one that only `.ci/long` runs.
+/// Lists the calling test as one that only the long checks run.
 pub(crate) fn leave_to_long_checks() {
-    list("time", "`.ci/long` runs them.");
+    list("time", "`.ci/release`, `.ci/search` and `.ci/measure` run them.");
 }
 
 fn fail_in_ci(need: &str, remedy: &str) {

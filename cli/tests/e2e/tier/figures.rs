@@ -1,4 +1,4 @@
-//! The figures of tiered storage in perf/FEATURES.md. They print times, and run only in `.ci/long tier`.
+//! The figures of tiered storage in perf/FEATURES.md. They print times, and run only in `.ci/measure tier`.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};

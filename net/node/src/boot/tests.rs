@@ -37,7 +37,7 @@ fn boot_again(node: &mut Whole, when: &str) {
 
 #[test]
 fn a_first_start_may_be_cut_short_anywhere() {
-    // `.ci/long slow` tries every step.
+    // `.ci/release slow` tries every step.
     let stride = if std::env::var_os("ODRADEK_SLOW").is_some() { 1 } else { 11 };
     for (kind, dirs) in [
         (Crash::Kill, "log.dirs=/data"),

@@ -2,22 +2,25 @@
 
 use sim::{Fault, GroupType, Options, campaign, replay_command, run};
 
+use crate::size;
+
 #[test]
 fn some_seeds_hold() {
-    let summary = campaign(1, SEEDS, OPTIONS, |outcome| {
+    let seeds = size(6, 16);
+    let summary = campaign(1, seeds, OPTIONS, |outcome| {
         for violation in &outcome.violations {
             println!("{violation}\n  {}", replay_command(outcome.seed, OPTIONS));
         }
     });
     println!("{} operations, {:?}", summary.operations, summary.faults);
     assert!(summary.failed.is_empty(), "{} seeds failed", summary.failed.len());
-    assert!(summary.role_changes >= SEEDS / 2, "roles changed in {}", summary.role_changes);
-    assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
+    assert!(summary.role_changes >= seeds / 2, "roles changed in {}", summary.role_changes);
+    assert!(summary.core_moves >= seeds * 5, "{} moves between cores", summary.core_moves);
 }
 
 #[test]
 fn seeds_with_share_groups_and_streams_groups_hold() {
-    for (groups, seeds) in [(GroupType::Share, 6), (GroupType::Streams, 2)] {
+    for (groups, seeds) in [(GroupType::Share, size(2, 6)), (GroupType::Streams, size(1, 2))] {
         let summary = campaign(1, seeds, Options { groups, ..Options::new(3, 500) }, |_| ());
         assert!(summary.failed.is_empty(), "{groups}: {:#?}", summary.failed);
         assert_eq!(summary.seeds, seeds);
@@ -75,4 +78,3 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 const OPTIONS: Options = Options::new(3, 300);
-const SEEDS: u64 = 16;

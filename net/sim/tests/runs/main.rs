@@ -9,3 +9,8 @@ mod plants;
 mod pressure;
 mod seeds;
 mod sweeps;
+
+/// `full` in `.ci/release`, and `short` in the gate.
+fn size<T>(short: T, full: T) -> T {
+    if std::env::var_os("ODRADEK_SLOW").is_some() { full } else { short }
+}

@@ -1,69 +1,75 @@
 //! Shows that the simulator finds bugs: each planted bug is found by one of the first seeds.
+//!
+//! The gate plants a few bugs in each mode, and `.ci/release plants` all of them.
 
 use std::sync::Mutex;
-use std::thread;
+use std::{slice, thread};
 
 use sim::{Fault, GroupType, Operator, Options, Outcome, PlantedBug, run};
 
+use crate::size;
+
 #[test]
-fn every_planted_bug_is_found() {
-    find(&PlantedBug::ALL, Options::new(1, 500));
+fn bugs_of_a_single_node_are_found() {
+    let few = [PlantedBug::SkippedSync, PlantedBug::EarlyHandover, PlantedBug::LostMarkers];
+    find(size(&few[..], &PlantedBug::ALL), Options::new(1, 500));
 }
 
 #[test]
 fn bugs_of_share_groups_are_found() {
-    find(&PlantedBug::OF_QUEUES, Options { groups: GroupType::Share, ..Options::new(1, 500) });
+    find(
+        some(&PlantedBug::OF_QUEUES),
+        Options { groups: GroupType::Share, ..Options::new(1, 500) },
+    );
 }
 
 #[test]
 fn bugs_that_only_clusters_show_are_found() {
-    let few =
-        [PlantedBug::SkippedTruncation, PlantedBug::UnsyncedFetch, PlantedBug::InheritedWatermark];
-    find(if is_slow_run() { &PlantedBug::OF_CLUSTERS } else { &few }, Options::new(3, 300));
+    let few = [PlantedBug::SkippedTruncation, PlantedBug::UnsyncedFetch];
+    find(size(&few[..], &PlantedBug::OF_CLUSTERS), Options::new(3, 300));
 }
 
 #[test]
 fn bugs_of_tiered_storage_are_found() {
-    let few = [
-        PlantedBug::EarlyLocalRetention,
-        PlantedBug::UnannouncedUploads,
-        PlantedBug::RemoteOutOfRange,
-    ];
-    let plants: &[PlantedBug] = if is_slow_run() { &PlantedBug::OF_TIERS } else { &few };
-    find(plants, Options { is_tiered: true, ..Options::new(1, 400) });
+    let few = [PlantedBug::EarlyLocalRetention, PlantedBug::UnannouncedUploads];
+    find(
+        size(&few[..], &PlantedBug::OF_TIERS),
+        Options { is_tiered: true, ..Options::new(1, 400) },
+    );
 }
 
 #[test]
 fn bugs_that_an_operator_meets_are_found() {
     find(
-        &PlantedBug::OF_OPERATORS,
+        some(&PlantedBug::OF_OPERATORS),
         Options { operator: Some(Operator::Careful), ..Options::new(1, 0) },
     );
 }
 
 #[test]
 fn bugs_that_only_full_budgets_show_are_found() {
-    find(&PlantedBug::OF_PRESSURE, Options { is_under_pressure: true, ..Options::new(3, 0) });
+    find(some(&PlantedBug::OF_PRESSURE), Options { is_under_pressure: true, ..Options::new(3, 0) });
 }
 
 #[test]
 fn bugs_that_pods_meet_are_found() {
-    find(&PlantedBug::OF_PODS, Options { has_pods: true, ..Options::new(3, 0) });
+    find(some(&PlantedBug::OF_PODS), Options { has_pods: true, ..Options::new(3, 0) });
 }
 
 #[test]
 fn bugs_that_long_absences_show_are_found() {
-    find(&PlantedBug::OF_ABSENCES, Options { has_absences: true, ..Options::new(3, 0) });
+    find(some(&PlantedBug::OF_ABSENCES), Options { has_absences: true, ..Options::new(3, 0) });
 }
 
 #[test]
 fn bugs_of_mirrors_are_found() {
-    find(&PlantedBug::OF_MIRRORS, Options { has_mirror: true, ..Options::new(3, 0) });
+    find(some(&PlantedBug::OF_MIRRORS), Options { has_mirror: true, ..Options::new(3, 0) });
 }
 
-/// `.ci/long slow` plants every bug, also those whose runs take long.
-fn is_slow_run() -> bool {
-    std::env::var_os("ODRADEK_SLOW").is_some()
+/// All of these bugs in `.ci/release`. The gate plants the one that the earliest seed finds.
+fn some(plants: &[PlantedBug]) -> &[PlantedBug] {
+    let earliest = plants.iter().min_by_key(|plant| first_seed(**plant)).expect("a bug");
+    size(slice::from_ref(earliest), plants)
 }
 
 fn find(plants: &[PlantedBug], options: Options) {
@@ -197,5 +203,5 @@ fn watcher(plant: PlantedBug) -> Option<&'static str> {
     }
 }
 
-/// How many seeds to try. They pass without a planted bug, as the `seeds` test shows.
+/// How many seeds to try. They pass without a planted bug, as `.ci/release seeds` shows.
 const SEEDS: u64 = 100;

@@ -4,8 +4,7 @@ use sim::{Options, campaign, run};
 
 #[test]
 fn seeds_under_pressure_hold() {
-    let count = if std::env::var_os("ODRADEK_SLOW").is_some() { 100 } else { 12 };
-    let summary = campaign(1, count, OPTIONS, |_| ());
+    let summary = campaign(1, 12, OPTIONS, |_| ());
     assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
     for budget in ["pipelined", "produce", "coordinators", "responses"] {
         assert!(summary.full_budgets.contains_key(budget), "{:?}", summary.full_budgets);

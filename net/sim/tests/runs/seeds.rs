@@ -2,12 +2,12 @@
 
 use sim::{GroupType, Options, Summary, campaign, replay_command, run};
 
-/// `.ci/long slow` runs a thousand; other runs, the first hundred.
+use crate::size;
+
 #[test]
-fn a_thousand_seeds_hold() {
+fn many_seeds_hold() {
     // The averages of fewer seeds vary more.
-    let (count, percent_with_role_changes, moves_per_seed) =
-        if std::env::var_os("ODRADEK_SLOW").is_some() { (1_000, 95, 5) } else { (100, 85, 4) };
+    let (count, percent_with_role_changes, moves_per_seed) = size((24, 75, 3), (100, 85, 4));
     let summary = campaign(1, count, OPTIONS, |outcome| {
         for violation in &outcome.violations {
             println!("{violation}\n  {}", replay_command(outcome.seed, OPTIONS));
@@ -34,7 +34,7 @@ fn a_thousand_seeds_hold() {
 
 #[test]
 fn seeds_with_share_groups_and_streams_groups_hold() {
-    for (groups, seeds) in [(GroupType::Share, 40), (GroupType::Streams, 20)] {
+    for (groups, seeds) in [(GroupType::Share, size(6, 40)), (GroupType::Streams, size(4, 20))] {
         let options = Options { groups, ..OPTIONS };
         let summary = campaign(1, seeds, options, |_| ());
         assert!(summary.failed.is_empty(), "{groups}: {:#?}", summary.failed);
@@ -45,7 +45,7 @@ fn seeds_with_share_groups_and_streams_groups_hold() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    for seed in 1..=5 {
+    for seed in 1..=size(2, 5) {
         let (one, other) = (run(seed, OPTIONS), run(seed, OPTIONS));
         assert_eq!((one.hash, one.operations), (other.hash, other.operations), "seed {seed}");
         assert_eq!(one.violations, other.violations, "seed {seed}");

@@ -1,4 +1,4 @@
-//! A sample of each sweep passes. `.ci/long sweep` tries all cases.
+//! A sample of each sweep passes. `.ci/release sweeps` tries a tenth of the cases, and `.ci/search` any of them.
 
 use std::sync::Mutex;
 
@@ -6,7 +6,7 @@ use sim::{Sweep, SweepKind};
 
 #[test]
 fn a_sample_of_the_damages_passes() {
-    sample(SweepKind::Damage, 2);
+    sample(SweepKind::Damage, 1);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::support::process::Running;
 const KEYCLOAK: &str = "26.7.3";
 const LIFETIME_S: u32 = 10;
 
-/// Keycloak is a large download and starts slowly, so only `.ci/long keycloak` runs this. The test with
+/// Keycloak is a large download and starts slowly, so only `.ci/search MINUTES keycloak` runs this. The test with
 /// `oidc-provider` is its short form.
 #[test]
 fn the_manuals_realm_admits_a_person_and_a_program() {

@@ -1,4 +1,5 @@
-//! The long checks of mirrors, and the figures of `perf/FEATURES.md`. `.ci/long mirrors` runs them.
+//! The long checks of mirrors, and the figures of `perf/FEATURES.md`. The parts `mirrors` of `.ci/search` and
+//! `.ci/measure` run them.
 //!
 //! The checks run if `ODRADEK_KILL_ROUNDS` is set, and the figures if `ODRADEK_FIGURES` is. They only print times.
 //! `ODRADEK_FIGURES=small` tries the figures' tests with sizes that are too small to measure anything.
