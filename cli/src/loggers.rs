@@ -1,6 +1,6 @@
 //! Log levels, and how they change while the program runs.
 //!
-//! The initial levels come from `ODRADEK_LOG` (such as `warn,net::meta=debug`) if it is set,
+//! The initial levels come from `ODRADEK_LOG` (such as `warn,net::quorum=debug`) if it is set,
 //! otherwise from `log.level`. Levels that administrators set override them, and are lost on
 //! restart, as in Kafka.
 
@@ -9,7 +9,7 @@ use std::{fmt, io};
 
 use config::{LogFormat, LogLevel};
 use lean::SortedMap;
-use net_node::loggers::{self, Loggers, ROOT, Severity};
+use net_node::loggers::{Loggers, ROOT, Severity};
 use tracing_subscriber::EnvFilter;
 
 /// The current log levels.
@@ -40,7 +40,7 @@ impl Levels {
             true => requested.clone(),
             false => default.to_owned(),
         };
-        let filter = EnvFilter::new(with_modules_of_today(&base));
+        let filter = EnvFilter::new(&base);
         let builder = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(io::stderr)
@@ -72,16 +72,12 @@ impl Levels {
 
     /// The directives of the filter. For the same target, the later directive wins.
     fn directives(base: &str, set: &SortedMap<String, Severity>) -> String {
-        let mut text = with_modules_of_today(base);
+        let mut text = base.to_owned();
         for (logger, level) in set {
             let level = directive(*level);
             match logger.as_str() {
                 ROOT => text.push_str(&format!(",{level}")),
-                logger => {
-                    for module in loggers::modules(logger) {
-                        text.push_str(&format!(",{}={level}", target(module)));
-                    }
-                }
+                logger => text.push_str(&format!(",{}={level}", target(logger))),
             }
         }
         text
@@ -91,8 +87,7 @@ impl Levels {
 impl Loggers for Levels {
     fn level(&self, logger: &str) -> Severity {
         let set = self.set.lock().unwrap_or_else(PoisonError::into_inner);
-        let module = loggers::modules(logger)[0];
-        effective(&Self::directives(&self.base, &set), &target(module))
+        effective(&Self::directives(&self.base, &set), &target(logger))
     }
 
     fn set(&self, changes: &[(&str, Option<Severity>)]) {
@@ -111,25 +106,6 @@ impl fmt::Debug for Levels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Levels").field("base", &self.base).field("set", &self.set).finish()
     }
-}
-
-/// For each directive of `ODRADEK_LOG` that uses an old module name, adds the same directive for
-/// the current names.
-fn with_modules_of_today(directives: &str) -> String {
-    let mut text = String::new();
-    for part in directives.split(',').filter(|part| !part.contains(['[', '{', '}', ']'])) {
-        let (module, level) = part.trim().split_once('=').unwrap_or((part.trim(), "trace"));
-        // This also covers loggers below an old name: `net::meta::home` was below `net::meta`.
-        let named: Vec<_> = module.split("::").take(2).collect();
-        let logger = named.join(".");
-        let modules = loggers::modules(&logger);
-        if modules[0] != logger {
-            let directive = |module: &&str| format!("{}={level},", target(module));
-            text.extend(modules.iter().map(directive));
-        }
-    }
-    // Directives that use the current names take precedence, so they come last.
-    text + directives
 }
 
 /// The `tracing` target of a logger's lines.
@@ -201,28 +177,16 @@ mod tests {
 
     #[test]
     fn a_logger_follows_the_one_above() {
-        let (levels, _) = levels("warn,net::meta=debug");
+        let (levels, _) = levels("warn,net::quorum=debug");
         let of = |logger| levels.level(logger);
         assert_eq!(of(ROOT), Severity::Warn);
         assert_eq!(of("net"), Severity::Warn);
-        assert_eq!(of("net.meta"), Severity::Debug);
+        assert_eq!(of("net.quorum"), Severity::Debug);
         levels.set(&[("net", Some(Severity::Error)), (ROOT, Some(Severity::Info))]);
-        assert_eq!((of("net.conn"), of("net.meta")), (Severity::Error, Severity::Debug));
+        assert_eq!((of("net.conn"), of("net.quorum")), (Severity::Error, Severity::Debug));
         assert_eq!(of("engine.log"), Severity::Info);
         levels.set(&[("net", None)]);
         assert_eq!(of("net.conn"), Severity::Info);
-    }
-
-    #[test]
-    fn earlier_names_of_modules_still_count() {
-        let (levels, applied) = levels("warn,net::boot=debug,net::node::boot=info,net::listen");
-        assert_eq!(levels.level("net.listen"), Severity::Trace);
-        assert_eq!(levels.level("net.conn"), Severity::Warn);
-        assert_eq!(levels.level("net.boot"), Severity::Info, "today's name counts");
-        levels.set(&[("net.meta", Some(Severity::Debug))]);
-        let text = applied.lock().expect("not poisoned").clone();
-        assert!(text.contains("net::quorum=debug") && text.contains("net::controller=debug"));
-        assert_eq!(levels.level("net.quorum"), Severity::Debug);
     }
 
     #[test]

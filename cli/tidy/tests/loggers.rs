@@ -8,8 +8,6 @@ use super::source::{Source, Tree};
 
 /// The file that lists the loggers.
 const LIST: &str = "net/core/logging/src/lib.rs";
-/// The file that lists their former names.
-const RENAMED: &str = "net/core/logging/src/renamed.rs";
 /// The crates whose own names begin their loggers' names, each with its folder.
 const NAMED: [(&str, &str); 3] =
     [("coordinator", "engine/coordinator"), ("engine", "engine"), ("replication", "replication")];
@@ -50,24 +48,6 @@ pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Every former logger name maps to targets with which some line logs.
-pub(super) fn renamed(tree: &Tree) -> Vec<Finding> {
-    let targets: BTreeSet<String> = lines(tree).into_iter().flat_map(|it| it.target).collect();
-    let is_used = |name: &str| {
-        let mut rests = targets.iter().filter_map(|target| target.strip_prefix(name));
-        rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
-    let tokens = file(tree, RENAMED).tokens.windows(2).filter(|pair| pair[0].text != "(");
-    let names = tokens.filter_map(|pair| Some((pair[1].line, literal(&pair[1].text)?)));
-    let lost = names.filter(|(_, name)| !is_used(name));
-    lost.map(|(line, name)| Finding {
-        path: RENAMED.to_owned(),
-        line,
-        what: format!("no line logs as {name}: give the lines that have moved this `target:`"),
-    })
-    .collect()
-}
-
 fn file<'a>(tree: &'a Tree, path: &str) -> &'a Source {
     let file = tree.rust.iter().find(|source| source.path == path);
     file.unwrap_or_else(|| panic!("{path} has moved: correct its path in {}", file!()))
@@ -95,29 +75,19 @@ fn lines(tree: &Tree) -> Vec<Line<'_>> {
 }
 
 /// The target of the macro call that begins at the token `at`, in the crate in `folder`. `target:` overrides the
-/// module's own target, so code that has moved can keep the logger that users know.
+/// module's own target, for the crates that lie below `logging`.
 fn target(tree: &Tree, source: &Source, folder: &str, at: usize) -> Result<String, String> {
     let call = source.tokens[at..].iter().map(|token| token.text.as_str());
     let call: Vec<&str> = call.take_while(|text| *text != ",").take(16).collect();
-    let root = format!("{folder}/src");
-    let own = module(&source.path, &root).unwrap_or_default();
-    let parent = &own[..own.len().saturating_sub(1)];
-    let find = |module: &[String], name| constant(tree, &root, module, name);
+    let own = module(&source.path, &format!("{folder}/src")).unwrap_or_default();
     match (call[0], &call[6..]) {
-        (_, ["target", ":", path @ .., name]) => {
-            let value = match (path, literal(name)) {
-                ([], Some(text)) => Some(text.to_owned()),
-                ([], None) => find(&own, name).or_else(|| find(parent, name)),
-                (["super", ":", ":"], _) => find(parent, name),
-                _ => None,
-            };
-            let why =
-                "write this target as a literal, or as a constant of this module or its parent";
-            value.ok_or_else(|| why.to_owned())
-        }
-        ("logging", _) => {
-            of_module(tree, &root, &own).ok_or_else(|| "this crate has no LOGGER_PREFIX".to_owned())
-        }
+        (_, ["target", ":", .., name]) => literal(name)
+            .map(str::to_owned)
+            .ok_or_else(|| "write this target as a literal".to_owned()),
+        ("logging", _) => match prefix(tree, folder) {
+            Some(prefix) => Ok(joined(prefix, &own)),
+            None => Err("this crate has no LOGGER_PREFIX".to_owned()),
+        },
         _ => match NAMED.iter().find(|(_, named)| *named == folder) {
             Some((name, _)) => Ok(joined(name, &own)),
             None => Err(format!("this crate is no logger: use logging::{}! or a target", call[3])),
@@ -125,24 +95,16 @@ fn target(tree: &Tree, source: &Source, folder: &str, at: usize) -> Result<Strin
     }
 }
 
-/// The target that the macros of `logging` give to a module of the crate whose sources are in `root`.
-fn of_module(tree: &Tree, root: &str, module: &[String]) -> Option<String> {
-    Some(joined(&constant(tree, root, &[], "LOGGER_PREFIX")?, module))
-}
-
 fn joined(prefix: &str, module: &[String]) -> String {
     [&[prefix.to_owned()], module].concat().join("::")
 }
 
-/// The text of a module's constant, which is a literal or `logging::target!()`.
-fn constant(tree: &Tree, root: &str, owner: &[String], name: &str) -> Option<String> {
-    let is_owner = |it: &&Source| module(&it.path, root).is_some_and(|module| module == owner);
-    let source = tree.rust.iter().find(is_owner)?;
-    let value = source.product_hits(&["const", name, ":", "&", "str", "="]).next()? + 6;
-    if source.hits(&["logging", ":", ":", "target", "!"]).any(|at| at == value) {
-        return of_module(tree, root, owner);
-    }
-    literal(&source.tokens[value].text).map(str::to_owned)
+/// The `LOGGER_PREFIX` of the crate in `folder`.
+fn prefix<'a>(tree: &'a Tree, folder: &str) -> Option<&'a str> {
+    let path = format!("{folder}/src/lib.rs");
+    let source = tree.rust.iter().find(|it| it.path == path)?;
+    let value = source.product_hits(&["const", "LOGGER_PREFIX", ":", "&", "str", "="]).next()? + 6;
+    literal(&source.tokens[value].text)
 }
 
 fn literal(token: &str) -> Option<&str> {
@@ -160,7 +122,7 @@ fn names(list: &Source) -> impl Iterator<Item = String> + '_ {
 }
 
 mod tests {
-    use super::{LIST, RENAMED, Tree, renamed, unlisted};
+    use super::{LIST, Tree, unlisted};
 
     const ROOTS: [(&str, &str); 2] = [
         ("net/core/src/lib.rs", "const LOGGER_PREFIX: &str = \"net\";"),
@@ -211,34 +173,9 @@ mod tests {
     }
 
     #[test]
-    fn a_target_may_be_a_constant_of_the_module_or_its_parent() {
-        let constant = "const LOGGER: &str = \"net::node::boot\";";
-        let logs = "fn f() { tracing::warn!(target: LOGGER, \"x\"); }";
-        let found = |files: &[(&str, &str)]| found(&["net.node"], files);
-        assert!(found(&[("net/core/src/a/b.rs", &format!("{constant} {logs}"))]).is_empty());
-        for logs in [logs, &logs.replace("LOGGER", "super::LOGGER")] {
-            let child = ("net/core/src/a/b.rs", logs);
-            assert!(found(&[("net/core/src/a/mod.rs", constant), child]).is_empty());
-            assert!(found(&[("net/core/src/a.rs", constant), child]).is_empty());
-            let missed = found(&[("net/core/src/c.rs", constant), child]);
-            assert!(missed[0].contains("write this target as a literal"), "{missed:?}");
-        }
-        let parent = ("net/core/src/a.rs", "const LOGGER: &str = logging::target!();");
-        let missed = found(&[parent, ("net/core/src/a/b.rs", logs)]);
-        assert!(missed[0].ends_with("does not list net.a"), "{missed:?}");
-    }
-
-    #[test]
-    fn an_earlier_name_leads_to_a_line() {
-        let list =
-            "const RENAMED: &[(&str, &[&str])] = &[(\"net.old\", &[\"net.a.b\", \"net.c\"])];";
-        let lost =
-            |path, text| renamed(&Tree::of(&[(RENAMED, list), ROOTS[0], (path, text)])).len();
-        assert_eq!(lost("net/core/src/a/b.rs", LOGS), 1);
-        assert_eq!(lost("net/core/src/c/deep.rs", LOGS), 1);
-        assert_eq!(lost("net/core/src/cd.rs", LOGS), 2);
-        assert_eq!(lost("net/core/src/a/b.rs", "fn f() {}"), 2);
-        let moved = "fn f() { tracing::warn!(target: \"net::a::b\", \"x\"); }";
-        assert_eq!(lost("net/core/src/d.rs", moved), 1);
+    fn a_target_is_a_literal() {
+        let text = "fn f() { tracing::warn!(target: LOGGER, \"x\"); }";
+        let missed = found(&["net"], &[("net/metrics/src/a.rs", text)]);
+        assert_eq!(missed, ["write this target as a literal"]);
     }
 }

@@ -182,11 +182,6 @@ fn every_module_that_logs_is_a_logger() {
 }
 
 #[test]
-fn earlier_names_of_loggers_lead_to_lines() {
-    assert_kept(loggers::renamed);
-}
-
-#[test]
 fn every_key_takes_effect() {
     assert_kept(keys::unread);
 }

@@ -11,9 +11,6 @@ use crate::log::Throttle;
 use crate::log::dir::LogDir;
 use crate::log::dir_move::{DirMoveState, Ended, forget_note};
 
-/// Users set log levels by this name, so it differs from the module's path.
-const LOGGER: &str = "engine::partition::moving";
-
 /// A move that has begun. Its holder must call [`DirMove::run`].
 #[must_use]
 pub struct DirMove {
@@ -158,7 +155,6 @@ pub(super) async fn keep(partition: &Partition) {
         Err(error) => {
             let name = &*partition.name();
             tracing::warn!(
-                target: LOGGER,
                 partition = name,
                 "failed to checkpoint the moved partition and delete its moved.odradek file: {error}"
             );
@@ -169,7 +165,6 @@ pub(super) async fn keep(partition: &Partition) {
 pub(super) async fn discard(to: &DirMoveState) {
     if let Err(error) = to.discard().await {
         tracing::warn!(
-            target: LOGGER,
             "failed to delete the future replica of a move that did not complete: {error}"
         );
     }

@@ -196,14 +196,17 @@ fn levels_of_loggers_change_what_is_logged() {
     let scope = ["--entity-type", "broker-loggers", "--entity-name", "1"];
     let run = |arguments: &[&str]| programs.run(CONFIGS, &[&scope, arguments].concat());
     let described = run(&["--describe"]);
-    assert!(described.contains("root=INFO") && described.contains("net.meta=INFO"), "{described}");
-    run(&["--alter", "--add-config", "net.meta=TRACE,net=ERROR"]);
+    assert!(
+        described.contains("root=INFO") && described.contains("net.quorum=INFO"),
+        "{described}"
+    );
+    run(&["--alter", "--add-config", "net.quorum=TRACE,net=ERROR"]);
     let described = run(&["--describe"]);
-    for line in ["net.meta=TRACE", "net.api=ERROR", "root=INFO"] {
+    for line in ["net.quorum=TRACE", "net.api=ERROR", "root=INFO"] {
         assert!(described.contains(line), "{line} is not in\n{described}");
     }
-    run(&["--alter", "--delete-config", "net.meta"]);
-    assert!(run(&["--describe"]).contains("net.meta=ERROR"));
+    run(&["--alter", "--delete-config", "net.quorum"]);
+    assert!(run(&["--describe"]).contains("net.quorum=ERROR"));
     let wrong = ["--alter", "--add-config", "nope=DEBUG"];
     let rejected = programs.rejected(CONFIGS, &[&scope[..], &wrong].concat());
     assert!(rejected.contains("Invalid broker logger(s): nope"), "{rejected}");

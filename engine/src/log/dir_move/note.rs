@@ -56,7 +56,7 @@ impl Note {
         match Self::decode(&bytes) {
             Ok(note) => Ok(Some(note)),
             Err(OwnFileError::Damaged) => {
-                tracing::warn!(target: "engine::log::relocate::note", path = %path.display(), "ignoring a damaged record of a move between log directories");
+                tracing::warn!(path = %path.display(), "ignoring a damaged record of a move between log directories");
                 Ok(None)
             }
             Err(newer) => Err(LogError::io("read", &path, &io::Error::other(newer.to_string()))),

@@ -196,7 +196,6 @@ impl Switch<'_> {
                 dir.delete_later(vec![to], Duration::from_millis(delay));
             }
             Err(error) => tracing::error!(
-                target: "engine::log::relocate::switch",
                 path = %from.display(), %error, "failed to remove the old directory of a moved partition, will retry at the next start"
             ),
         }

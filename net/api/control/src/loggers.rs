@@ -17,7 +17,7 @@ use super::authz::Operation;
 /// Every logger with its effective level, in the form of DescribeConfigs.
 pub(super) fn describe(cx: &Cx) -> Vec<DescribeConfigsResourceResult<'static>> {
     let Some(levels) = &cx.core.node.loggers else { return Vec::new() };
-    let described = logging::names().into_iter().map(|name| DescribeConfigsResourceResult {
+    let described = logging::LOGGERS.iter().map(|&name| DescribeConfigsResourceResult {
         name,
         value: Some(levels.level(name).name()),
         config_source: config::Source::DynamicLogger.id(),
@@ -62,7 +62,7 @@ fn check<'a>(
     op: Op,
     level: Option<&str>,
 ) -> Result<(&'a str, Option<Severity>), Failure> {
-    let known = || match levels.is_some() && logging::names().contains(&name) {
+    let known = || match levels.is_some() && logging::LOGGERS.contains(&name) {
         true => Ok(()),
         false => Err(invalid_config(format!("Logger {name} does not exist!"))),
     };

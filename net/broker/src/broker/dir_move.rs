@@ -21,9 +21,6 @@ use replication::cores::PartitionKey;
 
 use super::BrokerCore;
 
-/// Users set log levels by this name, so it differs from the module's path.
-const LOGGER: &str = "net::broker::moves";
-
 /// Queues a move behind the moves that were requested before.
 pub fn queue(core: &Rc<BrokerCore>, key: PartitionKey, it: DirMove) {
     core.dir_moves.queue.borrow_mut().push_back((key, it));
@@ -40,7 +37,7 @@ async fn run(core: Rc<BrokerCore>, _guard: TaskSlotGuard) {
         let partition = Rc::clone(it.partition());
         let name = partition.name();
         let from = partition.log_dir();
-        tracing::info!(target: LOGGER, partition = &*name, from = %from.path().display(), "moving the partition to another log directory");
+        logging::info!(partition = &*name, from = %from.path().display(), "moving the partition to another log directory");
         // A throttle may change while a large partition moves.
         let watch = async {
             loop {
@@ -57,15 +54,14 @@ async fn run(core: Rc<BrokerCore>, _guard: TaskSlotGuard) {
             Ok(DirMoveOutcome::Moved { from }) => {
                 let to = partition.log_dir();
                 let (there, before) = (to.path().display(), from.path().display());
-                tracing::info!(target: LOGGER, partition = &*name, from = %before, to = %there, "moved the partition to another log directory");
+                logging::info!(partition = &*name, from = %before, to = %there, "moved the partition to another log directory");
                 settle(&core, key, &partition).await;
             }
             Ok(DirMoveOutcome::Cancelled) => {
-                tracing::info!(target: LOGGER, partition = &*name, "cancelled the move to another log directory");
+                logging::info!(partition = &*name, "cancelled the move to another log directory");
             }
             Ok(DirMoveOutcome::Interrupted) => {}
-            Err(error) => tracing::error!(
-                target: LOGGER,
+            Err(error) => logging::error!(
                 partition = &*name,
                 "failed to move the partition to another log directory, so it stays where it is: \
                  {error}"
@@ -99,7 +95,7 @@ pub async fn resume(core: &Rc<BrokerCore>) {
             let named = image.topics().named(topic);
             let of = dir.topic_of_future(path).await;
             let Some(known) = named.filter(|known| Some(known.id) == of) else {
-                tracing::warn!(target: LOGGER, path = %path.display(), "ignoring a future replica that belongs to no known topic");
+                logging::warn!(path = %path.display(), "ignoring a future replica that belongs to no known topic");
                 continue;
             };
             let key = PartitionKey { topic: known.id, partition: PartitionId(*partition) };
@@ -109,7 +105,7 @@ pub async fn resume(core: &Rc<BrokerCore>) {
                 HoldingDir::Missing(_) => false,
             };
             if !served {
-                tracing::warn!(target: LOGGER, path = %path.display(), "ignoring a future replica whose current replica is missing");
+                logging::warn!(path = %path.display(), "ignoring a future replica whose current replica is missing");
                 continue;
             }
             // Restart the copy from scratch, because it is unknown how much of it is durable.
@@ -118,12 +114,12 @@ pub async fn resume(core: &Rc<BrokerCore>) {
                 // The directory may have been cordoned since, which ends the move.
                 Ok([Err(begin::CORDONED)]) => {}
                 _ => {
-                    tracing::error!(target: LOGGER, path = %path.display(), "failed to resume a move between log directories; its future replica stays on disk");
+                    logging::error!(path = %path.display(), "failed to resume a move between log directories; its future replica stays on disk");
                     continue;
                 }
             }
             if let Err(error) = dir.discard_future(path).await {
-                tracing::warn!(target: LOGGER, path = %path.display(), "failed to delete an unfinished future replica: {error}");
+                logging::warn!(path = %path.display(), "failed to delete an unfinished future replica: {error}");
             }
         }
     }

@@ -29,9 +29,6 @@ use replication::cores::{CoreMap, PartitionKey, first_owner};
 use replication::image::{self, Delta, PartitionChange, Topic, directory};
 use wire::primitives::Uuid;
 
-/// Users set log levels by this name, so it differs from the module's path.
-const LOGGER: &str = "net::broker::home";
-
 /// Chooses the owner core and log directory of each partition. Lives on core 0.
 pub(crate) struct Locations {
     broker: BrokerId,
@@ -79,21 +76,20 @@ impl Locations {
         let mut map = match rt.read_file(&file, FILE_MAX).await {
             Ok(bytes) => CoreMap::decode(&bytes).unwrap_or_else(|error| {
                 let file = file.display();
-                tracing::warn!(target: LOGGER, %file, "cannot read the map of partitions to cores, so a new one is built: {error}");
+                logging::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
                 CoreMap::new(cores)
             }),
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
                     let file = file.display();
-                    tracing::warn!(target: LOGGER, %file, "cannot read the map of partitions to cores, so a new one is built: {error}");
+                    logging::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
                 }
                 CoreMap::new(cores)
             }
         };
         let moved = map.resize(cores).len();
         if moved > 0 {
-            tracing::info!(
-                target: LOGGER,
+            logging::info!(
                 partitions = moved,
                 cores,
                 "moved partitions between cores because the number of cores changed"
@@ -101,7 +97,7 @@ impl Locations {
         }
         let evened = map.rebalance(EVENED_MAX).len();
         if evened > 0 {
-            tracing::info!(target: LOGGER, partitions = evened, "moved partitions to less loaded cores");
+            logging::info!(partitions = evened, "moved partitions to less loaded cores");
         }
         map.set_numa_nodes(&numa.cores);
         let mut found = SortedMap::new();
@@ -365,8 +361,7 @@ impl Locations {
                 }
                 false => (format!("no log directory has its directory.id {id}"), "that directory"),
             };
-            tracing::warn!(
-                target: LOGGER,
+            logging::warn!(
                 "{}-{partition} is served from {}, because {cause}. Unless you moved it there after a clean \
                  shutdown, this copy may lack records: stop the node, and put {missing} back",
                 topic.name,

@@ -9,13 +9,10 @@
 //! The layers of a node log with the macros here, such as [`warn!`], so that a module's logger does not
 //! depend on the crate that holds it.
 
-mod renamed;
 #[doc(hidden)]
 pub mod target;
 
 use std::fmt;
-
-use self::renamed::RENAMED;
 
 /// How much is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +66,7 @@ impl Severity {
 pub const ROOT: &str = "root";
 
 /// The logger names: `root`, and the modules that write log lines, in order.
-const LOGGERS: &[&str] = &[
+pub const LOGGERS: &[&str] = &[
     "coordinator",
     "coordinator.group",
     "coordinator.memory",
@@ -86,6 +83,7 @@ const LOGGERS: &[&str] = &[
     "net.controller",
     "net.coordinator",
     "net.core",
+    "net.dirs",
     "net.mesh",
     "net.mirror",
     "net.node",
@@ -98,23 +96,6 @@ const LOGGERS: &[&str] = &[
     "replication.controller",
     "root",
 ];
-
-/// The sorted names of all loggers, including names from earlier releases.
-#[must_use]
-pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<_> =
-        LOGGERS.iter().chain(RENAMED.iter().map(|(old, _)| old)).copied().collect();
-    names.sort_unstable();
-    names
-}
-
-/// The modules that a logger covers: usually just the one that it is named after.
-pub fn modules(logger: &str) -> Vec<&str> {
-    match RENAMED.iter().find(|(old, _)| *old == logger) {
-        Some((_, modules)) => modules.to_vec(),
-        None => vec![logger],
-    }
-}
 
 #[cfg(test)]
 const LOGGER_PREFIX: &str = "net::logging";
@@ -130,46 +111,5 @@ mod tests {
         }
         assert_eq!(Severity::named("debug"), None);
         assert!(LOGGERS.is_sorted() && LOGGERS.contains(&ROOT));
-    }
-
-    #[test]
-    fn earlier_names_lead_to_modules_of_today() {
-        let before = [
-            "engine",
-            "engine.group",
-            "engine.log",
-            "engine.partition",
-            "engine.rt",
-            "net",
-            "net.admin",
-            "net.adopt",
-            "net.api",
-            "net.background",
-            "net.boot",
-            "net.conn",
-            "net.groups",
-            "net.listen",
-            "net.mesh",
-            "net.meta",
-            "net.moves",
-            "net.placement",
-            "net.positions",
-            "net.publish",
-            "net.report",
-            "net.side",
-            "root",
-        ];
-        let names = names();
-        for name in before {
-            assert!(names.contains(&name), "{name} is no logger any more");
-            for module in modules(name) {
-                let above = |logger: &&str| {
-                    module
-                        .strip_prefix(*logger)
-                        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-                };
-                assert!(LOGGERS.iter().any(above), "{name} leads to {module}, which does not log");
-            }
-        }
     }
 }

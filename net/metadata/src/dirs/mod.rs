@@ -7,8 +7,6 @@
 //! Nothing is changed before `take`, not even a lock file is created, and all checks that can
 //! reject the start come first. Formatting writes `meta.properties`, as Kafka's `kafka-storage
 //! format` does. A directory with I/O errors is left out ([`Offline`]).
-//!
-//! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
 
 pub mod controllers;
 pub mod metadata;
@@ -397,7 +395,7 @@ impl Root {
         }
         if self.state == DirState::Empty {
             let path = self.path.display();
-            tracing::info!(target: "net::node::boot::dirs", %path, cluster_id, "formatting a new log directory");
+            logging::info!(%path, cluster_id, "formatting a new log directory");
         }
         let directory_id = Some(random_id(rt));
         let meta = MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id };

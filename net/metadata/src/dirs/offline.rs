@@ -45,8 +45,7 @@ impl Offline {
     /// Logs each directory, and returns its path and error as text.
     pub(super) fn report(&self) -> Vec<(String, Arc<str>)> {
         for (path, error) in &self.0 {
-            tracing::error!(
-                target: "net::node::boot::offline",
+            logging::error!(
                 "log directory {} is offline: {error}. The broker starts without it, and does not serve its \
                  partitions. Repair or replace the disk, or remove it from log.dirs, and restart the broker",
                 path.display()

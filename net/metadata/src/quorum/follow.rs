@@ -339,5 +339,3 @@ impl Follower {
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// The logger of this module, which its submodules use too.
-const LOGGER: &str = logging::target!();

@@ -138,17 +138,17 @@ fn levels_of_loggers_change() {
         let mut client = Client::connect(&rt, addr).await;
         let own = (LOGGER, "1");
         let all = describe(&mut client, LOGGER, "1").await.expect("this broker");
-        assert_eq!(all.len(), logging::names().len());
+        assert_eq!(all.len(), logging::LOGGERS.len());
         assert!(all.contains(&("root".to_owned(), "INFO".to_owned(), 6)));
 
-        let debug = ("net.meta", SET, Some("DEBUG"));
+        let debug = ("net.quorum", SET, Some("DEBUG"));
         assert_eq!(alter(&mut client, own, debug, true).await.0, ErrorCode::NONE);
-        assert_eq!(levels.level("net.meta"), Severity::Info, "it was only asked");
+        assert_eq!(levels.level("net.quorum"), Severity::Info, "it was only asked");
         assert_eq!(alter(&mut client, own, debug, false).await.0, ErrorCode::NONE);
-        assert_eq!(levels.level("net.meta"), Severity::Debug);
-        let gone = ("net.meta", DELETE, None);
+        assert_eq!(levels.level("net.quorum"), Severity::Debug);
+        let gone = ("net.quorum", DELETE, None);
         assert_eq!(alter(&mut client, own, gone, false).await.0, ErrorCode::NONE);
-        assert_eq!(levels.level("net.meta"), Severity::Info);
+        assert_eq!(levels.level("net.quorum"), Severity::Info);
 
         // The expected responses are those of Kafka 4.3.1.
         for (name, operation, code, text) in [

@@ -47,8 +47,7 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
         }
         Err(error) => {
             let (name, path) = (partition.name(), target.path().display());
-            tracing::error!(
-                target: "net::api::alter_replica_log_dirs",
+            logging::error!(
                 partition = &*name,
                 to = %path,
                 "failed to start moving the partition to another log directory: {error}"

@@ -8,7 +8,7 @@ use net_core::core::deadlines::millis;
 use net_core::peer::{Attempt, Channel, Endpoint, Peer, PeerError, UnexpectedNode, has_ended};
 use replication::quorum::Event;
 
-use super::{FollowError, Follower, LOGGER};
+use super::{FollowError, Follower};
 
 impl Follower {
     /// Whether this node's heartbeats or [checks](crate::quorum::closed_leader) have failed to connect to the leader since
@@ -64,10 +64,10 @@ impl Follower {
     /// Reports that the leader's process has exited, so that an election may start at once.
     async fn leader_gone(&self, leader: BrokerId, epoch: LeaderEpoch) {
         if self.replica.follower_state.gone.replace(Some(epoch)) != Some(epoch) {
-            tracing::info!(target: LOGGER, controller = leader.0, "the active controller has stopped or resigned");
+            logging::info!(controller = leader.0, "the active controller has stopped or resigned");
         }
         if let Err(failure) = self.report(Event::LeaderGone { leader, epoch }).await {
-            tracing::error!(target: LOGGER, "{failure}");
+            logging::error!("{failure}");
         }
     }
 

@@ -4,8 +4,6 @@ use engine::ids::Offset;
 use net_core::peer::{Endpoint, PeerError};
 use wire::error_code::ErrorCode;
 
-use super::LOGGER;
-
 /// Why fetching the metadata log failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::quorum) enum FollowError {
@@ -75,9 +73,9 @@ impl FollowError {
     /// Logs the error, unless it is among those `logged` since the last success.
     pub(super) fn log(self, logged: &mut Vec<Self>) {
         if self.is_routine() || logged.contains(&self) || logged.len() >= LOGGED_MAX {
-            return tracing::debug!(target: LOGGER, "failed to fetch the metadata log, will retry: {self}");
+            return logging::debug!("failed to fetch the metadata log, will retry: {self}");
         }
-        tracing::warn!(target: LOGGER, "failed to fetch the metadata log, will retry: {self}");
+        logging::warn!("failed to fetch the metadata log, will retry: {self}");
         logged.push(self);
     }
 }

@@ -98,7 +98,7 @@ impl PortOpener {
     pub fn open(self, node: Arc<Node>) -> String {
         drop(self.ready.try_send(node));
         let (url, listener) = (self.url.as_str(), self.listener.as_str());
-        tracing::info!(target: "net::node::registry_port", url, listener, "the schema registry serves");
+        logging::info!(url, listener, "the schema registry serves");
         self.url
     }
 }

@@ -181,7 +181,7 @@ impl Service for Starting {
 }
 
 fn log_failure(peer: IpAddr, why: &dyn fmt::Display) {
-    tracing::debug!(target: "net::node::registry_port::service", %peer, "a connection to the schema registry failed: {why}");
+    logging::debug!(%peer, "a connection to the schema registry failed: {why}");
 }
 
 fn rest_call(head: &Parts, body: Vec<u8>) -> Request {

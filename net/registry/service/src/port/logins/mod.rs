@@ -171,7 +171,7 @@ impl Authenticator {
             }
             if let Err(why) = &outcome {
                 if is_counted || user.is_none() && this.logged_tokens.begin(peer, "").is_ok() {
-                    tracing::info!(target: "net::node::registry_port::logins", %peer, user, "a login at the schema registry failed: {}", why.escape_debug());
+                    logging::info!(%peer, user, "a login at the schema registry failed: {}", why.escape_debug());
                 }
             } else if let Some(user) = user.filter(|_| is_counted) {
                 this.attempts.excuse(peer, user);
