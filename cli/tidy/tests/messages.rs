@@ -10,9 +10,6 @@ use super::source::{Source, Token, Tree};
 
 /// The functions that may search a text for words, each with its file.
 const READERS: &[(&str, &str)] = &[
-    // The messages of older nodes.
-    ("cli/commands/src/cmd/tier/mod.rs", "is_from_older_broker"),
-    ("net/operations/src/status/failed_replicas.rs", "cause_from_older_node"),
     // The messages of Kafka, registries, stores, the kernel and libraries.
     ("cli/client/src/registry/admin.rs", "with_options"),
     ("cli/client/src/rejected.rs", "is_summary_of_kafka"),

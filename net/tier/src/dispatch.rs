@@ -158,7 +158,6 @@ async fn carry_out(task: Task<'_>) -> Result<String, String> {
         action::PURGE => purge::run(task).await,
         action::REBUILD => rebuild(job?).await,
         action::UNDELETE => restore::undelete(task).await,
-        // The commands of later releases recognize this message.
         other => Err(format!("action {other} is unknown")),
     }
 }

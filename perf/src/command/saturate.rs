@@ -1,5 +1,6 @@
 //! `odradek perf saturate`: its options, and what it prints.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
@@ -9,7 +10,7 @@ use super::shape::{DEFAULT_WORKLOAD, ShapeArgs};
 use super::{ClusterArgs, MeasureArgs, OutputArgs, single};
 use crate::figure::main_load;
 use crate::report::html::{self, Step};
-use crate::report::table::{self, Reader};
+use crate::report::table;
 use crate::result::{Bottleneck, RunResult};
 use crate::saturate::{Bound, search};
 use crate::units::{Span, digits, nanos};
@@ -49,7 +50,7 @@ pub(super) fn run(args: &SaturateArgs) -> Result<()> {
     args.output.check(None)?;
     let bound = args.p99.map_or(args.bound, Bound::p99);
     let records = workload.produce.first().map_or(1.0, |load| load.records_per_arrival());
-    let (unit, missed) = wording(Reader::of_stdout(), records);
+    let (unit, missed) = wording(io::stdout().is_terminal(), records);
     let (mut lowest_miss, mut steps) = (None, Vec::new());
     let best =
         search(&workload, &args.cluster.options(&args.measure)?, bound, |rate, run, kept| {
@@ -83,11 +84,8 @@ pub(super) fn run(args: &SaturateArgs) -> Result<()> {
 
 /// The factor for the printed rates, and the word for a rate that does not count. A script gets rates in
 /// the unit of the workload's `rate`, so that it can write them into that file.
-fn wording(reader: Reader, records_per_arrival: f64) -> (f64, &'static str) {
-    match reader {
-        Reader::Person => (records_per_arrival, "missed"),
-        Reader::Script => (1.0, "broken"),
-    }
+fn wording(is_terminal: bool, records_per_arrival: f64) -> (f64, &'static str) {
+    if is_terminal { (records_per_arrival, "missed") } else { (1.0, "broken") }
 }
 
 /// The rest of a sentence that says why a run does not count.
@@ -114,8 +112,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_gets_the_unit_and_the_word_of_earlier_releases() {
-        assert_eq!(wording(Reader::Script, 4.0), (1.0, "broken"));
-        assert_eq!(wording(Reader::Person, 4.0), (4.0, "missed"));
+    fn a_script_gets_the_unit_of_the_workload_and_the_word_of_the_manual() {
+        assert_eq!(wording(false, 4.0), (1.0, "broken"));
+        assert_eq!(wording(true, 4.0), (4.0, "missed"));
     }
 }

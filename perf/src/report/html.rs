@@ -293,7 +293,7 @@ fn series_chart(
 }
 
 fn figure_table(comparison: &Comparison, compared: &ComparedWorkload) -> String {
-    let (head, rows) = table::figures(table::Reader::Person, comparison, compared);
+    let (head, rows) = table::figures(comparison, compared);
     cells(&head, &rows)
 }
 
@@ -396,11 +396,10 @@ mod tests {
         let load = &mut comparison.workloads[0];
         (load.ceiling, load.first_disk_mb_s) = (Some(limit::Ceiling::default()), Some(900.0));
         load.rounds[0][0].disk_mb_s = Some([900.0, 100.0]);
-        let text = |reader| table::compared_for(reader, &comparison, &comparison.workloads[0]);
+        let text = table::compared(&comparison, &comparison.workloads[0]);
         for meaning in [table::LIMIT_MEANS, table::THROTTLED_MEANS] {
             assert!(page(&comparison).contains(&escape(meaning)));
-            assert!(text(table::Reader::Person).contains(meaning));
-            assert!(!text(table::Reader::Script).contains(meaning));
+            assert!(text.contains(meaning));
         }
     }
 
@@ -463,8 +462,7 @@ mod tests {
             load.latency = Percentiles { count: 1, p99: 5000, ..Percentiles::default() };
             (run.offered_per_s, run.verdict) = (Some(5.0), Some(Verdict::of(run)));
         }
-        let text =
-            table::compared_for(table::Reader::Person, &comparison, &comparison.workloads[0]);
+        let text = table::compared(&comparison, &comparison.workloads[0]);
         assert!(text.starts_with("The p99 latency was 5us on a and 5us on b"), "{text}");
         assert!(text.contains("(1 round)") && !(text + &page(&comparison)).contains("requests/s"));
     }

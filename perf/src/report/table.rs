@@ -1,7 +1,5 @@
 //! Tables of plain text.
 
-use std::io::IsTerminal;
-
 use hdrhistogram::Histogram;
 
 use super::cluster::{self, Table};
@@ -15,32 +13,8 @@ use crate::result::{Direction, LoadResult, Pause, RunResult};
 use crate::units::{counted, digits, nanos};
 use crate::verify::Tally;
 
-/// Who reads a report. A script keeps the lines, names and units of earlier releases, which it may match.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reader {
-    Person,
-    Script,
-}
-
-impl Reader {
-    pub(crate) fn of_stdout() -> Self {
-        if std::io::stdout().is_terminal() { Self::Person } else { Self::Script }
-    }
-
-    fn name(self, figure: Figure) -> &'static str {
-        match (self, figure) {
-            (Self::Script, Figure::DiskPerByte) => "disk B/B",
-            _ => figure.name(),
-        }
-    }
-}
-
 /// The summary of one run, for standard output.
 pub(crate) fn run(result: &RunResult) -> String {
-    run_for(Reader::of_stdout(), result)
-}
-
-fn run_for(reader: Reader, result: &RunResult) -> String {
     let verdict = result.verdict.as_ref().map(|it| format!("{}\n{}\n\n", it.outcome, it.reason));
     let mut out = format!(
         "{}{} on {}: {}\n{} s measured\n\n",
@@ -51,38 +25,16 @@ fn run_for(reader: Reader, result: &RunResult) -> String {
         digits(result.seconds)
     );
     out += &spaced(load_rows(result));
-    out += &costs(reader, result);
+    out += &costs(result);
     out.extend(cluster::nodes(&result.observed).map(spaced));
     out.extend(cluster::drives(&result.observed).map(spaced));
     for line in cluster::notes(&result.observed).into_iter().chain(findings(result)) {
         out += &format!("{line}\n");
     }
-    if reader == Reader::Script {
-        out.extend(truth_lines(result));
-    }
     for fault in result.faults() {
         out += &format!("FAULT  {fault}\n");
     }
     out
-}
-
-/// The results of the verification, in the form that scripts match.
-fn truth_lines(result: &RunResult) -> impl Iterator<Item = String> {
-    let seen =
-        result.loads.iter().filter_map(|it| Some((format!("came to {}", it.name), it.seen?)));
-    let stored = result.truth.map(|tally| {
-        let is_cut = !tally.complete && tally.records_checked < tally.records;
-        let part = if is_cut { ", from both ends of each partition" } else { "" };
-        (format!("read back{part}"), tally)
-    });
-    seen.chain(stored).map(|(what, Tally { lost, duplicated, reordered, corrupted, records, records_checked, .. })| {
-        format!(
-            "truth: {} of {} records checked that {what}: {lost} lost, {duplicated} duplicated, \
-             {reordered} reordered, {corrupted} corrupted\n",
-            digits(records_checked as f64),
-            digits(records as f64),
-        )
-    })
 }
 
 /// A table with an empty line after it.
@@ -180,7 +132,6 @@ fn load_name(load: &LoadResult) -> String {
 /// The header and rows of a workload's figures on all brokers. If the workload has a ceiling, adds
 /// it and each broker's share of it.
 pub(crate) fn figures(
-    reader: Reader,
     comparison: &Comparison,
     compared: &ComparedWorkload,
 ) -> (Vec<String>, Vec<Vec<String>>) {
@@ -196,7 +147,7 @@ pub(crate) fn figures(
     }
     let row = |figure: &Figure| {
         let of = |run: &RunResult| figure.of(run);
-        let mut row = vec![reader.name(*figure).to_owned()];
+        let mut row = vec![figure.name().to_owned()];
         let values: Vec<_> = (0..brokers.len()).map(|at| compared.figure(at, of)).collect();
         values.iter().any(Option::is_some).then(|| {
             let show =
@@ -212,7 +163,6 @@ pub(crate) fn figures(
         })
     };
     let first = compared.rounds.first().and_then(|round| round.first());
-    let first = first.filter(|_| reader == Reader::Person);
     let usual = first.map_or(Figure::USUAL.to_vec(), Figure::of_run);
     let figures = usual.iter().chain(Figure::OF_LIFE);
     let mut rows: Vec<_> = figures.filter_map(row).collect();
@@ -342,15 +292,7 @@ pub(super) const STOLEN_MIN: f64 = 0.01;
 
 /// The report of one workload in a comparison, for standard output.
 pub(crate) fn compared(comparison: &Comparison, compared: &ComparedWorkload) -> String {
-    compared_for(Reader::of_stdout(), comparison, compared)
-}
-
-pub(super) fn compared_for(
-    reader: Reader,
-    comparison: &Comparison,
-    compared: &ComparedWorkload,
-) -> String {
-    let (head, rows) = figures(reader, comparison, compared);
+    let (head, rows) = figures(comparison, compared);
     let head: Vec<&str> = head.iter().map(String::as_str).collect();
     let rounds = counted(compared.rounds.len(), "round");
     let verdict = verdict::compared(&comparison.brokers, compared);
@@ -359,13 +301,13 @@ pub(super) fn compared_for(
     if !rows.is_empty() {
         out += &render(&head, &rows);
         out.extend(compared.ceiling.as_ref().map(ToString::to_string));
-        if reader == Reader::Person && compared.ceiling.is_some() {
+        if compared.ceiling.is_some() {
             out += &format!("{LIMIT_MEANS}\n");
         }
     }
     if let Some(disk) = disk(compared) {
         out += &format!("disk in each round: {disk}\n");
-        if reader == Reader::Person && compared.is_throttled() {
+        if compared.is_throttled() {
             out += &format!("{THROTTLED_MEANS}\n");
         }
     }
@@ -498,7 +440,7 @@ pub(crate) fn latency_row(name: &str, histogram: &Histogram<u64>) -> Vec<String>
     row
 }
 
-fn costs(reader: Reader, result: &RunResult) -> String {
+fn costs(result: &RunResult) -> String {
     let head = [
         "process",
         "cores",
@@ -508,7 +450,7 @@ fn costs(reader: Reader, result: &RunResult) -> String {
         "RSS MB",
         "peak MB",
         "switches/s",
-        reader.name(Figure::DiskPerByte),
+        Figure::DiskPerByte.name(),
     ];
     let mut rows = Vec::new();
     if let (Some(cost), Some(cpu)) = (&result.broker_cost, result.cpu()) {
@@ -545,35 +487,6 @@ fn costs(reader: Reader, result: &RunResult) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_script_finds_the_lines_of_earlier_releases() {
-        let tally = Tally { records: 9, records_checked: 9, complete: true, ..Tally::default() };
-        let load = LoadResult {
-            name: "consume".to_owned(),
-            requests: 5,
-            end_to_end: true,
-            seen: Some(tally),
-            ..LoadResult::default()
-        };
-        let truth = Some(Tally { lost: 2, ..tally });
-        let run = RunResult { seconds: 1.0, loads: vec![load], truth, ..RunResult::default() };
-        let comparison = Comparison { brokers: vec!["a".to_owned()], ..Comparison::default() };
-        let one =
-            ComparedWorkload { rounds: vec![vec![run.clone()]], ..ComparedWorkload::default() };
-        for reader in [Reader::Script, Reader::Person] {
-            let text = run_for(reader, &run);
-            for part in [
-                "  disk B/B\n",
-                "\ntruth: 9 of 9 records checked that came to consume: 0 lost, 0 duplicated, 0 reordered, 0 corrupted\n",
-                "\ntruth: 9 of 9 records checked that read back: 2 lost, 0 duplicated, 0 reordered, 0 corrupted\n",
-            ] {
-                assert_eq!(text.contains(part), reader == Reader::Script, "{part} in {text}");
-            }
-            let text = compared_for(reader, &comparison, &one);
-            assert_eq!(text.contains("\nrequests/s "), reader == Reader::Script, "{text}");
-        }
-    }
 
     #[test]
     fn a_ratio_near_its_goal_shows_whether_it_is_met() {

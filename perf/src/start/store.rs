@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -36,14 +35,11 @@ impl Broker {
 fn store_settings(program: &Program, bucket: &Path, places: &Places) -> Result<Vec<String>> {
     let bucket = bucket.display();
     let mut settings = match program {
-        Program::Odradek(path) => {
-            let mut settings = vec![format!("odradek.tier.url=file://{bucket}")];
+        Program::Odradek(_) => vec![
+            format!("odradek.tier.url=file://{bucket}"),
             // Each round deletes its topic, whose objects would fill the disk.
-            if path.as_deref().or(places.odradek.as_deref()).is_some_and(has_grace_period) {
-                settings.push("odradek.tier.delete.grace.ms=0".to_owned());
-            }
-            settings
-        }
+            "odradek.tier.delete.grace.ms=0".to_owned(),
+        ],
         Program::Kafka(_) => {
             let plugin = kafka::plugin(&places.home)?;
             let mut settings = vec![
@@ -57,12 +53,6 @@ fn store_settings(program: &Program, bucket: &Path, places: &Places) -> Result<V
     };
     settings.extend(BOTH.iter().map(|it| (*it).to_owned()));
     Ok(settings)
-}
-
-/// Older releases delete at once, and reject the setting. It came together with this command.
-fn has_grace_period(program: &Path) -> bool {
-    let help = Command::new(program).args(["tier", "purge", "--help"]).output();
-    help.is_ok_and(|it| it.status.success())
 }
 
 const BOTH: &[&str] = &[

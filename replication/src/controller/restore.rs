@@ -24,7 +24,7 @@ mod undelete;
 pub use self::inherit::origin_of;
 pub use self::undelete::Undelete;
 
-/// The rejection of a step, also by a release that does not know its phase. Later releases recognize it.
+/// The rejection of a step whose phase is unknown, or whose fields do not fit it.
 const MALFORMED: &str = "the step of the restore is malformed";
 
 /// One step of a restore. Repeating it changes nothing.

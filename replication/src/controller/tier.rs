@@ -17,7 +17,7 @@ use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::notes::Note;
 use super::{Controller, Decision, ErrorKind, Rejection};
-use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
+use crate::features::SERVES_TIERS;
 use crate::image::{ConfigMap, ConfigResource, Image};
 
 /// When a topic that had remote segments was deleted, in Unix milliseconds.
@@ -153,12 +153,6 @@ impl Controller {
                 Some(levels) if levels.contains(1) => is_on = true,
                 Some(_) => {
                     return Some(format!("{DISABLED} Set odradek.tier.url on broker {id}."));
-                }
-                None if broker.features.contains_key(SERVES_ALL_GROUPS) => {
-                    return Some(format!(
-                        "Tiered storage is off, because broker {id} runs a release of Odradek that \
-                         takes tiered topics offline. Upgrade that broker, or unregister it."
-                    ));
                 }
                 None => {}
             }

@@ -141,9 +141,6 @@ impl FoundingState {
                 ));
             }
         };
-        // An earlier release denies nothing, and only names its own claim.
-        let goes_first = theirs.is_some() && theirs < self.claim;
-        let denial = denial.or_else(|| goes_first.then(|| GOES_FIRST.to_owned()));
         let outcome = denial.map_or(Ok(()), |why| {
             Err(format!("the node at {via} does not let this node begin a cluster: {why}"))
         });
@@ -267,10 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_and_a_lower_one_of_an_earlier_release_keep_a_node_from_beginning() {
+    fn a_silent_node_and_a_denial_keep_a_node_from_beginning() {
         for (response, why) in [
             (Response::Unknown("refused".to_owned()), "h:0 may have this node's former cluster"),
-            (Response::Empty { claim: Some(at(0)), denial: None }, "goes first"),
+            (
+                Response::Empty { claim: Some(at(0)), denial: Some(GOES_FIRST.to_owned()) },
+                "goes first",
+            ),
         ] {
             let mut second = node(1, true, &[0]);
             let said = second.responded(vec![(at(0), response)]).expect_err(why);

@@ -61,7 +61,7 @@ pub(super) type Changed = (Vec<Result<Uuid, Failure>>, Vec<Option<Failure>>);
 
 async fn alter(cx: &Cx, request: &AlterShareGroupOffsetsRequest<'_>) -> Result<Changed, Failure> {
     cx.permits_group(request.group_id).map_err(Failure::bare)?;
-    GroupFeature::Share.check(&cx.core.coordinator).await?;
+    GroupFeature::Share.check_level(&cx.image())?;
     let ids: Vec<_> = request.topics.iter().map(|it| readable(cx, it.topic_name)).collect();
     let mut offsets = Vec::new();
     for (topic, _) in request.topics.iter().zip(&ids).filter(|(_, id)| id.is_ok()) {

@@ -61,10 +61,6 @@ async fn beat(cx: &Cx, request: &ShareGroupHeartbeatRequest<'_>) -> ConsumerHear
     if topics.into_iter().flatten().any(hidden) {
         return Err(Failure::bare(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
-    // Members that run are not stopped by a broker that cannot be reached.
-    if request.member_epoch == 0 {
-        GroupFeature::Share.check(&cx.core.coordinator).await?;
-    }
     let (shard, core) = groups::owner_core(cx, request.group_id).map_err(Failure::bare)?;
     let beat = Box::new(ShareHeartbeat {
         group: request.group_id.to_owned(),

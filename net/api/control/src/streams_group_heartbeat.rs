@@ -79,9 +79,6 @@ async fn beat(cx: &Cx, request: &StreamsGroupHeartbeatRequest<'_>) -> StreamsHea
     cx.permits_group(request.group_id).map_err(Failure::bare)?;
     let beat = Box::new(read::heartbeat(cx, request)?);
     beat.topology.as_ref().map_or(Ok(()), |topology| check_topics(cx, topology))?;
-    if request.member_epoch == 0 {
-        GroupFeature::Streams.check(&cx.core.coordinator).await?;
-    }
     let (shard, core) = cx.group_owner_core(request.group_id).map_err(Failure::bare)?;
     let unavailable = |_| Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let mut outcome =

@@ -10,7 +10,6 @@ use net_core::calls::broker::PublishedMetadata;
 use net_core::core::{Core, Layer};
 use replication::image::Topic;
 
-use super::features::Releases;
 use super::share_state::ShareStates;
 use super::{Groups, Transactions, kept};
 use crate::broker::{BrokerCore, Coordinators};
@@ -25,7 +24,6 @@ pub struct CoordinatorCore {
     pub transactions: Transactions,
     /// The share partitions whose state this core stores.
     pub share_states: ShareStates,
-    pub(super) releases: Releases,
     pub(super) pattern_turn: FifoLock,
 }
 
@@ -38,7 +36,6 @@ impl CoordinatorCore {
             groups: Groups::new(node),
             transactions: Transactions::new(node),
             share_states: ShareStates::default(),
-            releases: Releases::default(),
             pattern_turn: FifoLock::default(),
         });
         broker.set_coordinators(Rc::<Self>::downgrade(&core));

@@ -24,11 +24,7 @@ pub(super) fn of(survey: &Survey, facts: &Facts) -> Option<Problem> {
         let partition = survey.partition(&it.topic, it.partition);
         partition.is_some_and(|it| it.leader < 0 && it.replicas.len() > 1)
     };
-    let cause = match first.cause {
-        replica_cause::NOT_SENT => cause_from_older_node(error),
-        sent => sent,
-    };
-    let fix = match cause {
+    let fix = match first.cause {
         replica_cause::PERMISSION_DENIED => {
             "give the log directory back to the node's user with chown -R, and restart the node"
         }
@@ -49,25 +45,6 @@ pub(super) fn of(survey: &Survey, facts: &Facts) -> Option<Problem> {
     Some(Level::AtRisk.problem("replica-failed", text, fix).of_topics([&first.topic]))
 }
 
-/// Reads the cause from the message of an older node, which sends no code. These phrases are those of the older
-/// releases, so they stay when today's messages change.
-fn cause_from_older_node(error: &str) -> i8 {
-    let has_stopped = error.contains("stopped serving");
-    if error.contains("Permission denied") {
-        replica_cause::PERMISSION_DENIED
-    } else if error.contains("No space left on device") {
-        if has_stopped { replica_cause::STOPPED_ON_FULL_DISK } else { replica_cause::DISK_FULL }
-    } else if error.contains("rejects writes") {
-        replica_cause::UNWRITABLE
-    } else if error.contains("odradek.tier.url") {
-        replica_cause::NO_STORE
-    } else if has_stopped || error.contains(" hangs: ") {
-        replica_cause::STOPPED
-    } else {
-        replica_cause::OTHER
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,7 +56,7 @@ mod tests {
         of(&healthy(), &Facts { replicas, ..Facts::default() }).expect("a problem").fix
     }
 
-    /// Each cause, with a message of an older node and a part of the remedy.
+    /// Each cause, with a typical message and a part of the remedy.
     const CAUSES: [(i8, &str, &str); 8] = [
         (replica_cause::PERMISSION_DENIED, "open /a: Permission denied", "chown -R"),
         (
@@ -113,13 +90,6 @@ mod tests {
             for message in CAUSES.map(|it| it.1).into_iter().chain(["quite other words"]) {
                 assert!(remedy(message, cause).contains(expected), "{cause}: {message}");
             }
-        }
-    }
-
-    #[test]
-    fn the_message_of_an_older_node_gives_the_same_remedy_as_the_code() {
-        for (cause, message, _) in CAUSES {
-            assert_eq!(remedy(message, replica_cause::NOT_SENT), remedy(message, cause));
         }
     }
 

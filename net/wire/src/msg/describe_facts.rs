@@ -65,7 +65,7 @@ pub mod cause {
 
 /// The values of [`ReplicaFacts::cause`]. A caller treats a value that it does not know as `OTHER`.
 pub mod replica_cause {
-    /// The replica has no error, or its node is of a release that sends no cause.
+    /// The replica has no error.
     pub const NOT_SENT: i8 = -1;
     /// None of the causes below applies, or the caller may not see the error.
     pub const OTHER: i8 = 0;

@@ -31,30 +31,24 @@ fn change(world: &mut World, topic: &str, keys: &[(&str, i8, Option<&str>)]) -> 
 
 #[test]
 fn tiering_is_switched_only_while_every_broker_can_serve_it() {
-    let older = [(SERVES_ALL_GROUPS, 1)];
-    let without_store = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 0)];
-    for (names, why) in
-        [(&older[..], "broker 3 runs a release"), (&without_store, "url on broker 3")]
-    {
-        let mut world = World::new(1);
-        assert!(create(&mut world, "t", true).is_err_and(|it| it.contains("is disabled")));
-        register(&mut world, 2, &[(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 1)]);
-        assert_eq!(create(&mut world, "t", true), Ok(()));
-        assert_eq!(create(&mut world, "plain", false), Ok(()));
-        let internal = create(&mut world, "__remote_log_metadata", true);
-        assert!(internal.is_err_and(|it| it.contains("never tiered")));
+    let mut world = World::new(1);
+    assert!(create(&mut world, "t", true).is_err_and(|it| it.contains("is disabled")));
+    register(&mut world, 2, &[(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 1)]);
+    assert_eq!(create(&mut world, "t", true), Ok(()));
+    assert_eq!(create(&mut world, "plain", false), Ok(()));
+    let internal = create(&mut world, "__remote_log_metadata", true);
+    assert!(internal.is_err_and(|it| it.contains("never tiered")));
 
-        register(&mut world, 3, names);
-        let off = [(ON, 0, Some("false")), ("remote.log.delete.on.disable", 0, Some("true"))];
-        for outcome in [
-            create(&mut world, "u", true),
-            change(&mut world, "plain", &[(ON, 0, Some("true"))]),
-            change(&mut world, "t", &off),
-        ] {
-            assert!(outcome.as_ref().is_err_and(|it| it.contains(why)), "{outcome:?}");
-        }
-        assert_eq!(change(&mut world, "t", &[("retention.ms", 0, Some("5"))]), Ok(()));
+    register(&mut world, 3, &[(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 0)]);
+    let off = [(ON, 0, Some("false")), ("remote.log.delete.on.disable", 0, Some("true"))];
+    for outcome in [
+        create(&mut world, "u", true),
+        change(&mut world, "plain", &[(ON, 0, Some("true"))]),
+        change(&mut world, "t", &off),
+    ] {
+        assert!(outcome.as_ref().is_err_and(|it| it.contains("url on broker 3")), "{outcome:?}");
     }
+    assert_eq!(change(&mut world, "t", &[("retention.ms", 0, Some("5"))]), Ok(()));
 }
 
 #[test]

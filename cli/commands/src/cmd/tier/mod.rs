@@ -126,12 +126,9 @@ fn present(job: &TierJob, report: &ManageTierResponse) -> Result<()> {
 
 fn send(conn: &mut Conn, request: &ManageTierRequest) -> Result<ManageTierResponse> {
     conn.version::<ManageTierRequest>()
-        .context("this is Apache Kafka, a controller or an older Odradek; connect to a broker of this release")?;
+        .context("this is Apache Kafka or a controller; connect to a broker of Odradek")?;
     let report: ManageTierResponse = conn.call(request)?;
     match report.error_message.as_deref() {
-        Some(why) if is_from_older_broker(why, request) => {
-            bail!("this broker runs an older Odradek, which lacks the command; upgrade it")
-        }
         // The broker has no more specific code for a job that fails.
         Some(why) if report.error_code == wire::error_code::ErrorCode::INVALID_REQUEST.0 => {
             bail!("{}", printable(why))
@@ -139,12 +136,6 @@ fn send(conn: &mut Conn, request: &ManageTierRequest) -> Result<ManageTierRespon
         message => check_code(report.error_code, message)?,
     }
     Ok(report)
-}
-
-/// Whether this is the message with which an older broker rejects an action that it lacks.
-fn is_from_older_broker(why: &str, request: &ManageTierRequest) -> bool {
-    why == format!("action {} is unknown", request.action)
-        || request.action == action::LIST_DELETED && why.starts_with("this node has no store")
 }
 
 fn figure(report: &ManageTierResponse, name: &str) -> Option<i64> {

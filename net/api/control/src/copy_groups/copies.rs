@@ -78,11 +78,11 @@ impl Copying<'_> {
                 return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, message));
             }
             kind::CONSUMER => CopiedKind::Consumer,
-            kind::STREAMS => {
-                GroupFeature::Streams.check(self.core).await.map(|()| CopiedKind::Streams)?
-            }
+            kind::STREAMS => GroupFeature::Streams
+                .check_level(&self.core.image())
+                .map(|()| CopiedKind::Streams)?,
             kind::SHARE => {
-                GroupFeature::Share.check(self.core).await.map(|()| CopiedKind::Share)?
+                GroupFeature::Share.check_level(&self.core.image()).map(|()| CopiedKind::Share)?
             }
             other => {
                 let message = format!("the type of group {other} is unknown");

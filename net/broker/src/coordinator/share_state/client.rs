@@ -99,7 +99,7 @@ pub async fn create_topic(core: &Rc<CoordinatorCore>) -> Result<(), Failure> {
         return Ok(());
     }
     let created = async {
-        GroupFeature::Share.check(core).await?;
+        GroupFeature::Share.check_level(&core.image())?;
         let topic = topic::share_group_state(&core.config(), &core.image(), core.broker.uptime());
         core.broker.create_topic(topic).await
     };

@@ -105,8 +105,7 @@ async fn check_with_controller(
     undelete: &Undelete,
     new: &RestoredTopic,
 ) -> Result<(), String> {
-    let validated = validate(task, undelete.step(phase::UNDELETE_BEGUN, new.clone())).await;
-    validated.map_err(|why| explain_older_controller(&why))
+    validate(task, undelete.step(phase::UNDELETE_BEGUN, new.clone())).await
 }
 
 /// Keeps the deleted topic from expiring, and copies its remote segments.
@@ -157,14 +156,7 @@ fn conclude(task: Task<'_>, outcome: Result<(), String>, what: &str) -> Result<(
 /// Records that a topic is purged. Each broker then removes its replicas, also one that is down now.
 pub(crate) async fn purge_replicas(task: Task<'_>, topic: TopicId) -> Result<(), String> {
     let step = Undelete { source: topic, copy: topic, name: String::new() };
-    let committed = commit(task, step.step(phase::PURGED, RestoredTopic::default())).await;
-    committed.map_err(|why| explain_older_controller(&why))
-}
-
-/// Rewords the message with which a controller of an older release rejects a step that it does not know.
-fn explain_older_controller(why: &str) -> String {
-    let older = "the active controller runs an older Odradek; upgrade the controllers first";
-    why.replace("the step of the restore is malformed", older)
+    commit(task, step.step(phase::PURGED, RestoredTopic::default())).await
 }
 
 /// Before a purge of `topic`: ends the undelete that needs its segments, which then creates no topic.
