@@ -7,13 +7,12 @@
 //! Kafka run in between does no harm.
 //!
 //! ```text
-//! version 2, while the node runs:   [ head ][ amendment ][ amendment ] ...   each padded to whole blocks
-//! version 1, after a clean stop:    [ all entries ]
+//! [ head ][ amendment ][ amendment ] ...   each padded to whole blocks
 //! ```
 //!
 //! Each part has the [common header](own). An amendment replaces or drops the entries of some logs, and is synced
-//! before the next one is written. So a crash can tear only the last, which nobody was told about. A clean shutdown
-//! writes version 1, which earlier releases read too.
+//! before the next one is written. So a crash can tear only the last, which nobody was told about. That is version 2.
+//! Version 1 has all entries in one part. Releases up to 0.3 left it at a clean shutdown, so it is still read.
 
 use lean::SortedMap;
 use rkyv::rancor;
@@ -25,7 +24,7 @@ use crate::formats::own::{self, Kind, OwnFileError};
 use crate::producer::ProducerImage;
 
 /// What a file says, and the payload of version 1.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Deserialize)]
 pub(crate) struct Checkpoint {
     /// The log directory's generation when the checkpoint was written. It changes when another program, such
     /// as Kafka, has used the directory.
@@ -141,11 +140,6 @@ impl Checkpoint {
         name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
     }
 
-    /// The file in version 1.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        own::encode(WHOLE, &rkyv::to_bytes::<rancor::Error>(self).expect(ONLY_MEMORY))
-    }
-
     /// Reads a file of either version.
     pub(crate) fn decode(file: &[u8]) -> Result<Self, OwnFileError> {
         match own::restore(WHOLE, file) {
@@ -213,13 +207,6 @@ pub(super) mod tests {
         Checkpoint { generation: 77, entries: vec![a_log()] }
     }
 
-    #[test]
-    fn round_trip_and_damage() {
-        let file = sample().encode();
-        assert_eq!(Checkpoint::decode(&file), Ok(sample()));
-        check_damage(&file, |bad| Checkpoint::decode(bad).is_ok());
-    }
-
     /// A file whose three amendments add two logs, change one, and drop the other.
     fn amended() -> Vec<u8> {
         let (head, other) = (Head { generation: 77, id: 5 }, Entry { partition: 4, ..a_log() });
@@ -272,8 +259,9 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_released_format_is_still_read() {
+    fn version_1_is_still_read_and_its_damage_is_found() {
         let released = include_bytes!("fixtures/checkpoint-v1.bin");
         assert_eq!(Checkpoint::decode(released), Ok(sample()));
+        check_damage(released, |bad| Checkpoint::decode(bad).is_ok());
     }
 }

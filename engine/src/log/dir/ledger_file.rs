@@ -48,7 +48,7 @@ struct Due {
 }
 
 impl LedgerFile {
-    /// Makes the next write leave the file that a clean shutdown leaves.
+    /// Makes the next write replace the file, so that no damage after a clean shutdown looks like a torn write.
     pub(super) fn end(&self) {
         self.is_last.set(true);
     }
@@ -67,7 +67,6 @@ impl LogDir {
                 let _replacing = file.replacing.lock().await;
                 match self.append_changes().await {
                     Some(appended) => appended,
-                    None if file.is_last.get() => self.write_last_file().await,
                     None => self.replace_ledger_file().await,
                 }
             }
@@ -174,16 +173,6 @@ impl LogDir {
         };
         let replaced = replaced.await;
         self.conclude(due, replaced).await
-    }
-
-    async fn write_last_file(&self) -> io::Result<()> {
-        let _appending = self.ledger_file.appending.lock().await;
-        self.ledger_file.end.set(None);
-        let (due, keys) = (self.take_due(), self.ledger.keys());
-        let entries = keys.into_iter().filter_map(|key| self.ledger.entry(key)).collect();
-        let bytes = Checkpoint { generation: self.contents.generation, entries }.encode();
-        let written = self.rt.replace_file(&self.ledger_path(), &bytes).await;
-        self.conclude(due, written).await
     }
 
     /// Writes the current entries of the next `logs`, as many as one amendment takes.

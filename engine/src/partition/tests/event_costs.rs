@@ -12,7 +12,7 @@ use super::kit::*;
 use super::restart::on;
 use crate::batch::BatchOptions;
 use crate::batch::control::EndTxnMarker;
-use crate::buf::Slice;
+use crate::buf::{BLOCK, Slice};
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::log::checkpoint::Checkpoint;
 use crate::partition::{Origin, Partition, ReadBound, ReadSpec};
@@ -125,16 +125,22 @@ fn the_checkpoint_file_stays_small_and_loses_no_event_while_it_is_compacted() {
 }
 
 #[test]
-fn a_clean_shutdown_leaves_the_version_that_earlier_releases_read() {
+fn damage_to_the_entries_of_a_clean_shutdown_is_not_taken_for_a_torn_write() {
     let (world, node, _) = watched(3);
     on(&world, node, async move |rt| {
-        let version = async || rt.read_file(Path::new(CHECKPOINT), 1 << 20).await.unwrap()[12];
         let kit = Kit::start(&rt).await;
         let partition = kit.lead(TopicConfig::default(), 0).await;
-        assert_eq!(version().await, 2);
+        produce(&partition, batch(0, 3, 8)).await;
         partition.close().await.unwrap();
         kit.stop(1).await;
-        assert_eq!(version().await, 1);
+        let file = rt.read_file(Path::new(CHECKPOINT), 1 << 20).await.unwrap();
+        assert_eq!((file[12], Checkpoint::decode(&file).unwrap().entries[0].offset), (2, 3));
+        // The last block is an amendment without entries.
+        for start in (0..file.len() - BLOCK).step_by(BLOCK) {
+            let mut damaged = file.clone();
+            damaged[start + 33] ^= 1;
+            assert!(Checkpoint::decode(&damaged).is_err(), "{start}");
+        }
     });
 }
 
