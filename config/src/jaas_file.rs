@@ -190,7 +190,7 @@ mod tests {
                 assert_eq!(config.may_be_client("CONTROLLER", user), may, "{user} {more} {sets:?}");
                 assert!(!config.may_be_client("A", user));
             }
-            // Older nodes send and expect these passwords.
+            // Kafka's nodes and those of 0.3 send and expect these passwords.
             assert!(users.values().all(|it| it.reveal() == "x"));
             let login = config.to_controllers().login.as_ref().expect("it logs in");
             let user = if admitted == "c d" { "c" } else { "n1" };

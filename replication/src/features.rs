@@ -98,25 +98,24 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Name of the feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// A name that Odradek's brokers add to the features in their registration if they serve share groups
-/// and streams groups. It is never finalized, so Kafka's controllers only store it.
+/// A name that all of Odradek's brokers add to the features in their registration, which tells them from Kafka's.
+/// It is never finalized, so Kafka's controllers only store it. Nodes of 0.3 read it and the names below, so all stay.
 pub const SERVES_ALL_GROUPS: &str = "odradek.groups";
 
-/// A name like [`SERVES_ALL_GROUPS`], of the releases that serve tiered topics. Its highest level is 0 if the
-/// broker has no object store, and otherwise 1 or [`GUARDED_TIERS`].
+/// A name like [`SERVES_ALL_GROUPS`], of the brokers that serve tiered topics. Its highest level is 0 if the
+/// broker has no object store, and otherwise [`GUARDED_TIERS`].
 pub const SERVES_TIERS: &str = "odradek.tier";
 
-/// The level of [`SERVES_TIERS`] from which a broker writes an object with its id to its store, and keeps the
-/// segments of an undelete.
+/// The level of [`SERVES_TIERS`] of a broker with an object store. Nodes of 0.3 allow no undelete beside a lower one.
 pub const GUARDED_TIERS: i16 = 2;
 
-/// A name like [`SERVES_ALL_GROUPS`], of the releases that validate the schema ids of produced records.
+/// A name like [`SERVES_ALL_GROUPS`], of the brokers that validate the schema ids of produced records.
 pub const VALIDATES_SCHEMAS: &str = "odradek.validation";
 
-/// A name like [`SERVES_ALL_GROUPS`], of the releases that keep mirrored topics read-only. Controllers register it too.
+/// A name like [`SERVES_ALL_GROUPS`], of the brokers that keep mirrored topics read-only. Controllers register it too.
 pub const SERVES_MIRRORS: &str = "odradek.mirror";
 
-/// A name like [`SERVES_ALL_GROUPS`], of the releases that keep deleted topics and enforce their protection. Controllers
+/// A name like [`SERVES_ALL_GROUPS`], of the brokers that keep deleted topics and enforce their protection. Controllers
 /// register it too.
 pub const KEEPS_DELETED: &str = "odradek.undelete";
 

@@ -20,7 +20,7 @@ pub fn gather(access: &Access, limit: Duration) -> Result<(Survey, Vec<MirrorSum
                 bail!("no node has described its mirrors: node {id} {why}; see odradek status")
             }
             None => bail!(
-                "the nodes at {} run Kafka or a release without mirrors; name the cluster that holds \
+                "the nodes at {} run Kafka; name the cluster that holds \
                  the copy with --bootstrap-server",
                 survey.first.1
             ),

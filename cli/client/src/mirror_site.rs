@@ -23,7 +23,7 @@ pub fn is_capable(cluster: &mut Cluster) -> bool {
 pub fn alter(cluster: &mut Cluster, request: &AlterMirrorRequest) -> Result<Vec<String>> {
     ensure!(
         is_capable(cluster),
-        "the broker at {} runs Kafka or a release without mirrors; name the cluster that holds the copy \
+        "the broker at {} runs Kafka; name the cluster that holds the copy \
          with --bootstrap-server",
         cluster.access().servers
     );

@@ -2,7 +2,7 @@
 //!
 //! Only a log that was copied from another cluster has the file, and only once it has needed it. Recovery reads it
 //! without any metadata. It is durable before what it describes is written, except that a cut comes before its
-//! record. A rename needs no space, and is atomic. Apache Kafka and release 0.2.0 ignore the file.
+//! record. A rename needs no space, and is atomic. Apache Kafka ignores the file.
 //!
 //! A copy's gaps lie only before a batch, and never at the end of a segment, because a segment begins at the log end
 //! offset. So records that are missing at the end of a segment still count as lost.

@@ -104,7 +104,7 @@ pub(crate) enum DirKind {
     /// `<topic>-<p>.<uuid>-delete`: waits to be removed.
     Deleted,
     /// `<topic>-<p>.kept<topic id><time>-delete`: a replica of a deleted topic, during its grace period. Kafka and
-    /// earlier releases remove it like any other deleted directory.
+    /// Odradek 0.3 remove it like any other deleted directory.
     Kept {
         /// The id of the deleted topic.
         topic_id: Uuid,

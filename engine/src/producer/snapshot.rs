@@ -10,7 +10,7 @@
 //! is named after the offset of its state.
 //!
 //! Kafka stores only a producer's newest batch. We put its older batches before that, as further entries of
-//! the same id. Kafka and earlier releases let a later entry replace an earlier one, and so keep the newest.
+//! the same id. Kafka lets a later entry replace an earlier one, and so keeps the newest.
 
 use crate::batch::header::NO_SEQUENCE;
 use crate::checksum::crc32c;

@@ -75,7 +75,7 @@ impl Removal {
     /// The quorum cannot do without the node at present.
     pub fn step(&mut self, survey: &Survey) -> Result<Step, String> {
         if self.is_final.is_none() {
-            // Nodes of Kafka and of earlier releases do not report the section `NODE`.
+            // Kafka's nodes do not report the section `NODE`.
             self.stops = survey.facts(self.id).is_some_and(|facts| facts.has(section::NODE));
         }
         Ok(match (vote::plan(survey, self.id)?, self.is_final) {

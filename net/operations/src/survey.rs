@@ -25,8 +25,8 @@ pub struct Survey {
     pub quorum: QuorumFacts,
     /// Whether `quorum` comes from an active controller.
     pub has_controller: bool,
-    /// The facts of each node of `cluster`, or why they are missing. The facts of Kafka's nodes and of
-    /// older releases have fewer sections.
+    /// The facts of each node of `cluster`, or why they are missing. The facts of Kafka's nodes have
+    /// fewer sections.
     pub nodes: SortedMap<i32, Result<Facts, MissingFacts>>,
     /// For each node with a known clock, by how many milliseconds it is at least ahead of this machine's.
     pub clocks_ahead_ms: SortedMap<i32, i64>,

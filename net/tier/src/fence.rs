@@ -135,7 +135,7 @@ async fn write_alive(folder: Folder<'_>) -> bool {
     let (tier, key) = (folder.tier, &folder.key(ALIVE));
     let body = vec![Slice::from_vec(period(tier).as_millis().to_string().into_bytes())];
     let put = tier.retry(ATTEMPTS, async |store| match store.put(key, body.clone()).await {
-        // A versioned bucket may limit how often one key is written. Older releases know only the first.
+        // A versioned bucket may limit how often one key is written.
         Err(error) if error.kind == StoreErrorKind::Other => {
             store.put(&format!("{key}-{}", tier.rt.wall_ms() / DAY_MS), body.clone()).await
         }

@@ -79,7 +79,7 @@ async fn find_other(core: &TierCore, tier: &Tier) -> Result<(), TierJobError> {
     loop {
         let mut others: Vec<_> = core.with_image(|image| {
             let brokers = image.brokers().iter();
-            let others = brokers.filter(|it| it.id != core.node.id && it.marks_its_store());
+            let others = brokers.filter(|it| it.id != core.node.id && it.serves_tiers());
             others.map(|it| (it.fenced, it.id)).collect()
         });
         others.cold_sort();

@@ -68,7 +68,7 @@ impl TierCore {
         self.kept.borrow().topics().cloned().collect()
     }
 
-    /// The config by which a broker of Kafka or of an older release would lose the list of remote segments.
+    /// The config by which a broker of Kafka would lose the list of remote segments.
     pub fn metadata_expiry(&self) -> Option<String> {
         let image = self.image();
         image.topics().named(METADATA_TOPIC)?;

@@ -298,7 +298,7 @@ fn command(
     super::settings::withhold(&mut command, std::env::vars_os().map(|(name, _)| name));
     if matches!(spec.program, Program::Odradek(_)) {
         // The console leaves its default port free too. It stays on where it needs no further
-        // settings, because its memory counts. A release without a console ignores the variable.
+        // settings, because its memory counts.
         let console = if places.tls.is_none() { "127.0.0.1:0" } else { "" };
         command.env("KAFKA_ODRADEK_CONSOLE_LISTENER", console);
     }

@@ -1,7 +1,7 @@
 //! Whether a broker would treat records and clients as the other brokers do.
 //!
 //! A broker lists its static defaults in its registration, beside its listeners, so every node can compare
-//! them. Brokers of Kafka and of earlier releases list none, and only their listeners are compared.
+//! them. Kafka's brokers list none, and only their listeners are compared.
 //!
 //! A *newcomer* is a broker that awaits its share. One that differs from all other brokers is *barred*: it
 //! gets no replicas. The others differ during every rolling change of a setting, so they are never barred.
@@ -230,7 +230,7 @@ impl Settings {
             Some(Value { text: normalized(dynamic.or_else(fixed)?), is_dynamic: dynamic.is_some() })
         });
         let is_newcomer = Note::AwaitsShare(broker.id).is_set(image);
-        // A controller of Kafka or of an earlier release leaves the note when a listener returns.
+        // A controller of Kafka leaves the note when a listener returns.
         let lost = noted_listeners(image, broker.id).filter(|name| named(broker, name).is_none());
         let lost_listeners = lost.map(str::to_owned).collect();
         Self { broker: Arc::clone(broker), is_newcomer, lost_listeners, values: values.collect() }

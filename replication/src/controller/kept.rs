@@ -76,7 +76,7 @@ pub fn grace_end(config: &Config, deleted_ms: i64, now_ms: i64) -> Option<i64> {
     (now_ms < if grace_ms == 0 { held_ms } else { due_ms }).then_some(due_ms)
 }
 
-/// A registered node of Kafka or of a release that keeps no deleted topics.
+/// A registered node of Kafka or of Odradek 0.3. Neither keeps deleted topics.
 #[must_use]
 pub fn older_node(image: &Image) -> Option<BrokerId> {
     let brokers = image.brokers().iter().filter(|it| !it.features.contains_key(KEEPS_DELETED));
@@ -90,7 +90,7 @@ pub fn older_node(image: &Image) -> Option<BrokerId> {
 #[must_use]
 pub fn not_kept_beside(node: BrokerId) -> String {
     format!(
-        "deleted topics are not kept, because node {node} is Apache Kafka or an older Odradek; upgrade it, or \
+        "deleted topics are not kept, because node {node} is Apache Kafka or Odradek 0.3; upgrade it, or \
          run `odradek node remove {node}` if it is gone for good"
     )
 }

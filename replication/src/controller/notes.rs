@@ -1,6 +1,6 @@
 //! What the controller remembers about nodes that join and leave.
 //!
-//! The notes are configs of broker -1. No node has that id, so Kafka's nodes and older ones keep
+//! The notes are configs of broker -1. No node has that id, so Kafka's nodes keep
 //! the configs in their snapshots and apply none of them, and no AlterConfigs request reaches them.
 
 use engine::ids::BrokerId;

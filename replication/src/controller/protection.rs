@@ -56,8 +56,8 @@ impl Controller {
         }
         let Some(id) = older_node(&self.image) else { return Ok(()) };
         let why = format!(
-            "{KEY} cannot be switched on, because node {id} runs Apache Kafka or an older release of \
-             Odradek, which would delete the topic. Upgrade that node, or remove it from the cluster."
+            "{KEY} cannot be switched on, because node {id} runs Apache Kafka or Odradek 0.3, \
+             which would delete the topic. Upgrade that node, or remove it from the cluster."
         );
         Err(Rejection::new(ErrorKind::InvalidConfig, why))
     }

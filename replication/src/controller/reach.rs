@@ -1,7 +1,7 @@
 //! Which brokers [reach](crate::reach) each other, as their heartbeats report it.
 //!
 //! The reports are kept in memory only. Every heartbeat repeats them, so a new active controller has
-//! them within one interval. Kafka's brokers and older releases report nothing, and hold nothing back.
+//! them within one interval. Kafka's brokers report nothing, and hold nothing back.
 
 use engine::ids::{BrokerId, TopicId};
 use lean::SortedMap;

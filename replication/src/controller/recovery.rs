@@ -316,8 +316,7 @@ impl Controller {
         self.election_rules(self.topic(key.topic)).min_isr
     }
 
-    /// Whether a broker could lead but does not report its logs, because it runs Apache Kafka or an
-    /// older release.
+    /// Whether a broker could lead but does not report its logs, because it runs Apache Kafka.
     fn cannot_report(&self, id: BrokerId, partition: &Partition) -> bool {
         self.image.brokers().is_active(id)
             && self.is_online(id, partition)

@@ -189,7 +189,7 @@ impl Controller {
         for broker in self.image.brokers().iter() {
             if !broker.serves_tiers() {
                 return reject(format!(
-                    "broker {} is Apache Kafka, an older Odradek, or has no odradek.tier.url; a \
+                    "broker {} is Apache Kafka or has no odradek.tier.url; a \
                      restore needs that setting on all brokers",
                     broker.id
                 ));

@@ -29,8 +29,8 @@ impl Controller {
                 )
             }
             Some(broker) => format!(
-                "Schema validation cannot be switched on, because broker {} runs Apache Kafka or an older \
-                 release of Odradek, and would accept any record. Upgrade that broker, or unregister it.",
+                "Schema validation cannot be switched on, because broker {} runs Apache Kafka, \
+                 and would accept any record. Upgrade that broker, or unregister it.",
                 broker.id
             ),
             None => return Ok(()),

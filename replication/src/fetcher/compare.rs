@@ -62,7 +62,7 @@ impl LocalLogEnd {
             }
             _ if self.is_eligible => Comparison::Proven,
             LeaderContent::Nothing if !is_committed => Comparison::SetAside(high_watermark),
-            // A quota of Kafka or of an older release also empties a response. In a compacted log, the batch
+            // A quota of Kafka also empties a response. In a compacted log, the batch
             // may be gone for good, so waiting might never end.
             LeaderContent::Nothing if !self.is_compacted => Comparison::Undecided,
             LeaderContent::Batch(_) => Comparison::SetAside(self.start_of_other_history()),

@@ -3,7 +3,7 @@
 //! The leader [finds most such cases](crate::isr::catch_up). Two are left to the follower:
 //! - Its log lacks records because of later ones that it does not have, and the leader is not the one from which it
 //!   has copied them. After an unclean election those later records never come.
-//! - The leader is Apache Kafka or an older release, and does not say what it has removed. Any missing record may
+//! - The leader is Apache Kafka, and does not say what it has removed. Any missing record may
 //!   then have been a tombstone or a marker, unless it is too young for that.
 
 use std::time::Duration;

@@ -6,7 +6,7 @@ use engine::ids::BrokerId;
 use lean::SortedMap;
 use wire::primitives::Uuid;
 
-use crate::features::{GUARDED_TIERS, SERVES_TIERS};
+use crate::features::SERVES_TIERS;
 
 /// The registered brokers by id. There are few, so a plain map of `Arc`s is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -104,12 +104,6 @@ impl Broker {
     #[must_use]
     pub fn serves_tiers(&self) -> bool {
         self.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(1))
-    }
-
-    /// Whether the broker writes an object with its id to its object store.
-    #[must_use]
-    pub fn marks_its_store(&self) -> bool {
-        self.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(GUARDED_TIERS))
     }
 
     /// Whether the broker is neither fenced nor shutting down.

@@ -8,7 +8,7 @@ use super::{ConfigResource, Image};
 impl Image {
     /// Whether all log directories of a broker are cordoned. Kafka waits for the broker to report
     /// that in a heartbeat. A dynamic `*` needs no report, so it holds at once, and for a broker
-    /// that is down or of an earlier release.
+    /// that is down.
     #[must_use]
     pub fn is_cordoned(&self, id: BrokerId) -> bool {
         let set = self.configs().value(&ConfigResource::broker(id), cordon::KEY);

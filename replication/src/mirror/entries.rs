@@ -109,7 +109,7 @@ impl Image {
         cluster_id(value(self, PRODUCER_SOURCES)?.strip_prefix(ONLY))
     }
 
-    /// Kafka's controllers and older ones leave the entry behind when they delete a topic.
+    /// Kafka's controllers leave the entry behind when they delete a topic.
     fn existing(&self, id: &str, text: &str) -> Option<(TopicId, MirroredTopic)> {
         let id = self.topics().get(TopicId(id.parse().ok()?))?.id;
         Some((id, parse_topic(text)?))

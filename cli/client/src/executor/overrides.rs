@@ -1,7 +1,7 @@
 //! Replaces dynamic settings of a broker for a while, and puts the operator's back.
 //!
 //! What was replaced is recorded in the broker's configuration, so that a later command can put it
-//! back. Brokers of Kafka and of earlier releases keep no record, so only this process knows theirs.
+//! back. Kafka's brokers keep no record, so only this process knows theirs.
 
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ impl Overrides {
         if with_record {
             let all = [changes, &[change(ReplacedSettings::KEY, text.as_deref())]].concat();
             match configs::alter(cluster, &resource, &all, false) {
-                // The active controller may be of an earlier release.
+                // The active controller may be Kafka's, which lacks the key.
                 Err(error) if UNSUPPORTED.contains(&code_of(&error)) => {}
                 outcome => return outcome.map(|()| true),
             }

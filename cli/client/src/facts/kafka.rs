@@ -35,7 +35,7 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
 pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
     ensure!(
         conn.version::<MetadataRequest<'_>>().is_ok(),
-        "this is a controller of Kafka or of an older release; name a broker with --bootstrap-server"
+        "this is a controller of Kafka; name a broker with --bootstrap-server"
     );
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
     let response: MetadataResponse<'_> = conn.call(&request)?;

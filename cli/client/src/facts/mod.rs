@@ -1,8 +1,8 @@
 //! Collects the facts of all nodes at once, within a time limit that no node can extend.
 //!
 //! One node's metadata names the others. Each node then gets its request from a thread of its own, and one
-//! that has not responded by the deadline is recorded as missing. Nodes of Kafka and of older
-//! releases get Kafka's own requests (`kafka`).
+//! that has not responded by the deadline is recorded as missing. Kafka's nodes get
+//! Kafka's own requests (`kafka`).
 
 mod kafka;
 pub mod moving;
@@ -54,8 +54,8 @@ pub fn survey(access: &Access, sections: i32, limit: Duration) -> Result<Survey>
     Ok(survey)
 }
 
-/// A survey that has at least the quorum as its leader sees it. A controller of Kafka or of an earlier
-/// release gives no more than that.
+/// A survey that has at least the quorum as its leader sees it. A controller of Kafka gives no
+/// more than that.
 pub fn with_quorum(cluster: &mut Cluster, limit: Duration) -> Result<Survey> {
     let mut survey = survey(cluster.access(), 0, limit).unwrap_or_default();
     if !survey.has_controller {

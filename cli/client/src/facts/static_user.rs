@@ -17,7 +17,7 @@ pub struct StaticUser {
     pub super_at: SortedSet<i32>,
     /// The brokers that have a PLAIN password for the user.
     pub plain_at: SortedSet<i32>,
-    /// The brokers that do not say: those of Kafka or of an older release, and those that do not respond.
+    /// The brokers that do not say: those of Kafka or of Odradek 0.3, and those that do not respond.
     pub unknown_at: SortedSet<i32>,
 }
 

@@ -78,7 +78,7 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
                  joined such a node. The new voter set is in {}.\n\
                  Topics have the configs of that offset again, so retention and compaction are on hold for a day \
                  from the next start. Check the configs before then; `odradek status` shows how to end the hold. \
-                 Start brokers of Kafka or of an older release with log.retention.ms=-1 and log.retention.bytes=-1.",
+                 Start Kafka's brokers with log.retention.ms=-1 and log.retention.bytes=-1.",
                 file.display()
             );
             Ok(())

@@ -187,7 +187,7 @@ fn describe(
     let response: DescribeLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
     check(response.error_code, "its log directories")?;
     if !response.has_damage_reports {
-        bail!("it is Apache Kafka or an older Odradek, which does not support scrub requests");
+        bail!("it is Apache Kafka, which does not support scrub requests");
     }
     for it in &response.damage_reports {
         let offsets = it.damaged_offsets.to_vec();

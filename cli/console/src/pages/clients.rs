@@ -254,8 +254,7 @@ pub(crate) fn transactions(request: &Request<'_>) -> Result<Response> {
         .into())
 }
 
-const NEEDS_ALTER: &str = "Clients and denials are shown to users with ALTER on the cluster. Nodes \
-    of older releases do not report them.";
+const NEEDS_ALTER: &str = "Clients and denials are shown to users with ALTER on the cluster.";
 const NOT_IN_KAFKA: &str = "Apache Kafka does not report its clients or denials. Its brokers have \
     them in their metrics and in the authorizer's log.";
 

@@ -25,7 +25,7 @@ pub(super) struct Past {
     pub(super) samples: Samples,
     /// The brokers whose samples are lost, each with the time up to which they are.
     pub(super) lost: Vec<(i32, i64)>,
-    /// Nodes of Kafka and of older releases report neither.
+    /// Kafka's nodes report neither.
     pub(super) is_reported: bool,
     gaps: Vec<String>,
 }

@@ -26,10 +26,8 @@ fn no_error_reaches_an_application_in_an_upgrade() {
         return;
     }
     let old = std::env::var_os("ODRADEK_OLD_BIN").map(PathBuf::from);
-    let old = old.expect("ODRADEK_OLD_BIN names the binary of the earlier release");
-    // What `status` shows for a release that does not report its version.
-    let old_version = std::env::var("ODRADEK_OLD_VERSION").unwrap_or_else(|_| "Kafka/older".into());
-    // The oldest releases have no `--join`.
+    let old = old.expect("ODRADEK_OLD_BIN names the binary of the previous release");
+    let old_version = std::env::var("ODRADEK_OLD_VERSION").unwrap_or_else(|_| "0.3.0".into());
     let voters = Voters::new();
     let start = |index: usize| {
         let mut settings = voters.settings(index);
@@ -46,12 +44,10 @@ fn no_error_reaches_an_application_in_an_upgrade() {
         let status = cluster.status();
         (0..3).all(|index| status["nodes"][index]["version"] == version)
     };
-    eventually("three nodes of the earlier release run", LIMIT, || {
+    eventually("three nodes of the previous release run", LIMIT, || {
         all_show(&cluster, &old_version).then_some(())
     });
-    // Only for 0.2.0 does the manual promise a way back without manual steps.
-    let there_and_back = [binary(), &old, binary()];
-    roll(&mut cluster, &there_and_back[..if old_version == "0.2.0" { 3 } else { 1 }]);
+    roll(&mut cluster, &[binary(), &old, binary()]);
     assert!(all_show(&cluster, env!("CARGO_PKG_VERSION")), "{}", cluster.status());
 }
 

@@ -4,7 +4,7 @@
 //! A gap in the offsets does not show what compaction has removed. So the file is durable before anything is
 //! removed, and before a follower appends such a gap. A rename needs no space, and is atomic.
 //!
-//! Apache Kafka and older releases compact without updating the file. `cleaner-offset-checkpoint` then shows a later
+//! Apache Kafka compacts without updating the file, as releases before 0.3 did. `cleaner-offset-checkpoint` then shows a later
 //! offset, as it does if the file is lost, and everything below that offset counts as removed.
 //!
 //! A pass may skip only the offsets that both files call clean. `cleaner-offset-checkpoint` alone is not believed:

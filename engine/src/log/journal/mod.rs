@@ -490,7 +490,7 @@ impl ActiveLogs {
     }
 }
 
-/// The journal has the name of core 0's journal in earlier releases, so that they replay it too.
+/// The name dates from when each core had a journal. It stays, because stored directories have it.
 const FILE: &str = "odradek-core-0.journal";
 /// Maximum frame size. A frame usually holds the appends that arrive during one sync.
 const FRAME_BYTES: usize = 256 << 10;

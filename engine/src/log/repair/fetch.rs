@@ -32,8 +32,7 @@ pub trait OtherReplicas {
         false
     }
 
-    /// The state of compaction that a replica has reported in its last response. Apache Kafka and older
-    /// releases do not report it.
+    /// The state of compaction that a replica has reported in its last response. Apache Kafka does not report it.
     fn compaction(&self, _replica: usize) -> Option<CompactionReport> {
         None
     }

@@ -2,7 +2,7 @@
 //! and the active one.
 //!
 //! Without this list, the gap that a lost segment leaves would look like the result of compaction. The list may be out
-//! of date, because nothing waits for it to be written and older releases do not write it. So it only names the
+//! of date, because nothing waits for it to be written and Kafka does not write it. So it only names the
 //! segments that [`lost`](super::lost) has to check. Apache Kafka's compaction can remove a segment and leave such a
 //! gap, so a list from another generation of the log directory is ignored.
 //!

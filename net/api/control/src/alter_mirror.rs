@@ -44,7 +44,7 @@ async fn check_controller(cx: &Cx) -> Result<(), Failure> {
         return Ok(());
     }
     let text = format!(
-        "The active controller, node {id}, is Apache Kafka or a release of Odradek without mirrors. \
+        "The active controller, node {id}, is Apache Kafka, which has no mirrors. \
          Upgrade it, or stop it so that another controller takes over."
     );
     Err(Failure::new(ErrorCode::POLICY_VIOLATION, text))

@@ -42,7 +42,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         false => Some(cx.core.node.id),
     };
     // Without registrations the list is empty, and a client would wait for a controller in vain. A
-    // starting node, whose client id is its node id, needs only the ids, and older ones accept no error.
+    // starting node, whose client id is its node id, needs only the ids.
     let needs_list = for_controllers && cx.client_id.parse::<i32>().is_err();
     let level = image.features().metadata_version();
     let is_too_old = needs_list && level.is_some_and(|it| !it.has_controller_registration());

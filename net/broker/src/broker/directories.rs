@@ -122,7 +122,7 @@ impl Broker {
             let is_back = partition.isr.contains(&me) && partition.leader.is_some();
             return (assigned != LOST || is_back).then_some(LOST);
         }
-        // Older controllers base an election on the directory that a replica had before the request. So while
+        // Kafka's controller bases an election on the directory that a replica had before the request. So while
         // the partition has no leader and this replica could lead, send the assignment again.
         let is_electable = partition.leader.is_none()
             && image.brokers().is_active(me)

@@ -201,7 +201,7 @@ impl ClockChecker {
             Some(doubt) => Doubt { own, since: now, ..doubt },
         };
         let claimed = |it: &Reading| if it.has_jumped { it.checked } else { it.clock };
-        // A new node has only its own clock, and an earlier release dates the records by its own.
+        // A new node has only its own clock, and a node of 0.3 dates the records by its own.
         if let Some(latest) = others.iter().filter_map(claimed).max().filter(|_| doubt.is_first)
             && is_ahead(self.checked, latest)
         {

@@ -138,7 +138,7 @@ impl Responder {
 }
 
 impl Channel {
-    /// The id of the other node. Kafka's nodes and older ones do not give it, and no node gives it to a caller
+    /// The id of the other node. Kafka's nodes do not give it, and no node gives it to a caller
     /// that has named no cluster.
     pub fn node_id(&self) -> Option<BrokerId> {
         self.responder.get().id

@@ -153,11 +153,11 @@ async fn report(
     let leader = replica.active_controller().ok_or("no active controller is known")?;
     let sent = send(&core.peers.controllers, &leader, Some(&core.node.cluster_id), own).await;
     let welcome = sent.map_err(|error| error.to_string())?;
-    let welcome = welcome.ok_or("the active controller is Kafka's or an older one")?;
+    let welcome = welcome.ok_or("the active controller is Kafka's")?;
     welcome.outcome.map_err(|failure| failure.to_string())
 }
 
 const INTERVAL: Duration = Duration::from_millis(500);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for the controller to connect back, and to commit.
 const TIMEOUT: Duration = Duration::from_secs(5);

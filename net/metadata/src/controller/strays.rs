@@ -7,11 +7,11 @@ use std::time::Duration;
 use engine::ids::BrokerId;
 use net_core::calls::quorum::ForeignRequest;
 use net_core::core::Serve;
-use replication::controller::admit::Applicant;
 use replication::controller::notes::Note;
 
+use super::ControllerCore;
+use super::member::CONNECT_TIMEOUT;
 use super::remote::active_controller;
-use super::{ControllerCore, member};
 use crate::quorum::MetadataReplica;
 
 /// Checks the fenced members while this controller is active, until the node stops.
@@ -27,12 +27,8 @@ pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
         });
         for id in fenced {
             let Some(at) = core.peers.broker_endpoint(id) else { continue };
-            // The connection itself reports a node of this release. Only an older one responds here.
-            let sent = member::send(&core.peers.brokers, &at, None, &Applicant::default()).await;
-            let theirs = sent.ok().flatten().map(|welcome| welcome.cluster_id);
-            if theirs.is_some_and(|it| !it.is_empty() && it != core.node.cluster_id) {
-                replica.warn_of_stray(id, &at.endpoint);
-            }
+            // The connection names the expected node, and itself reports any other.
+            drop(core.peers.brokers.open(&at, CONNECT_TIMEOUT).await);
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) fn own_side(
 }
 
 /// Reports to the leader that this node has other metadata. The returned conflict lacks the leader's offset if the
-/// leader runs Apache Kafka or an older release, or does not respond.
+/// leader runs Apache Kafka, or does not respond.
 pub(crate) async fn report(
     peers: &Peers,
     (leader, peer): (BrokerId, &Peer),

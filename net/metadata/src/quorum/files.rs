@@ -70,7 +70,6 @@ impl MetaFiles {
     /// Durably sets or removes the marker file that keeps this controller from voting.
     pub(crate) async fn set_blank_mark(&self, mark: Option<BlankMark>) -> io::Result<()> {
         let path = self.blank_mark_path();
-        // Earlier releases read one byte at most.
         let bytes: &[u8] = match mark {
             Some(BlankMark::EmptyDisk) => b"",
             Some(BlankMark::Lost(Loss::Votes)) => b"V",

@@ -23,7 +23,7 @@ pub(super) struct Foreign {
 }
 
 impl MetadataReplica {
-    /// Warns, once per incident, that an older node or Kafka's responds for another cluster at a node's address.
+    /// Warns, once per incident, that a node of Kafka responds for another cluster at a node's address.
     pub(crate) fn warn_of_stray(&self, id: BrokerId, at: &Endpoint) {
         if self.core.node.outgoing.to_controllers.misdirections.begins(at, self.core.rt.now()) {
             logging::warn!(

@@ -324,7 +324,7 @@ impl MetadataReplica {
     }
 }
 
-/// A marker that Kafka and older releases ignore.
+/// A marker that Kafka ignores.
 const FILE: &str = "odradek-unproven";
 const BYTES_MAX: usize = 64 << 10;
 const INTERVAL: Duration = Duration::from_millis(200);

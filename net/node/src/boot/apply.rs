@@ -174,8 +174,8 @@ impl<'a> Application<'a> {
                 }
                 Ok(Some(welcome)) => Ok((via, welcome)),
                 Ok(None) => Err(Setback::Never(BootError::Join(format!(
-                    "{via} is Apache Kafka or an older Odradek, which know no --join; upgrade \
-                     it, or set node.id and controller.quorum.bootstrap.servers instead"
+                    "{via} is Apache Kafka, which knows no --join; name a node of Odradek, \
+                     or set node.id and controller.quorum.bootstrap.servers instead"
                 )))),
                 Err(error) => Err(no_response(&error)),
             }
@@ -238,7 +238,7 @@ impl<'a> Application<'a> {
                     return Ok(self.config.as_member(id.0, &welcome.cluster_id, &others));
                 }
                 Err(failure) if matches!(failure.code, ErrorCode::NOT_CONTROLLER | EMPTY) => {}
-                // An older node of another cluster has this controller's address.
+                // A node of another cluster has this controller's address.
                 Err(failure) if failure.code == ErrorCode::INCONSISTENT_CLUSTER_ID => {}
                 Err(failure) => return Err(self.rejected(at, &failure)),
             }

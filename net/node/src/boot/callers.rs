@@ -6,7 +6,7 @@
 //! JoinCluster gets one, which says that this node is [empty](super::founding).
 //!
 //! A call for a host that this node does not advertise is rejected and counts for nothing, because its sender only
-//! has an outdated address. Kafka's nodes and older ones do not say which host they have called. Their calls keep
+//! has an outdated address. Kafka's nodes do not say which host they have called. Their calls keep
 //! this node from beginning a cluster, but it does not follow them.
 
 use std::cell::RefCell;

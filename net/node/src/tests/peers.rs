@@ -261,7 +261,7 @@ fn a_connection_ends_before_its_login_if_another_node_responds() {
 }
 
 /// Responds to the next ApiVersions request as a broker would that has version 5, and gives this id.
-pub(super) async fn respond(
+async fn respond(
     stream: &Stream,
     correlation_id: i32,
     version: i16,
@@ -282,18 +282,18 @@ pub(super) async fn respond(
 }
 
 #[test]
-fn the_caller_compares_too_and_an_older_broker_is_checked_by_kafkas_means() {
+fn the_caller_compares_too_and_a_broker_without_an_id_is_checked_by_kafkas_means() {
     let careless = against(|rt, stream| async move {
         respond(&stream, 1, 3, ErrorCode::NONE, 2).await;
         rt.sleep(TIMEOUT).await;
     });
     assert_eq!(occupant(Some(careless)), Some(UnexpectedNode::Member(BrokerId(2))));
-    let older = against(|rt, stream| async move {
+    let of_kafka = against(|rt, stream| async move {
         respond(&stream, 1, 3, ErrorCode::NONE, -1).await;
         respond(&stream, 2, 5, ErrorCode::REBOOTSTRAP_REQUIRED, -1).await;
         rt.sleep(TIMEOUT).await;
     });
-    assert_eq!(occupant(Some(older)), Some(UnexpectedNode::Unknown));
+    assert_eq!(occupant(Some(of_kafka)), Some(UnexpectedNode::Unknown));
 }
 
 #[test]

@@ -1,16 +1,11 @@
 //! Streams groups on a whole node: internal topics, permissions, and the two versions.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use engine::rt::{Rt, Stream};
-use net_core::core::node::supported_features;
+use engine::rt::Rt;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::list::List;
-use wire::msg::broker_registration::{
-    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
-};
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -19,11 +14,8 @@ use wire::msg::streams_group_heartbeat::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TopicInfo,
     Topology,
 };
-use wire::primitives::Uuid;
 
-use super::controllers::Remote;
 use super::groups::find_coordinator;
-use super::peers::respond;
 use crate::testing::{Client, Whole};
 
 const AT_ONCE: [&str; 2] =

@@ -387,7 +387,7 @@ fn incapable(survey: &Survey) -> Option<Problem> {
     let ids: Vec<_> = lacking.map(|(id, _)| *id).collect();
     (!ids.is_empty()).then(|| {
         let text = format!(
-            "node {} runs Kafka or a release without mirrors; as the active controller it would not \
+            "node {} runs Kafka, which has no mirrors; as the active controller it would not \
              protect the mirrored topics, and could not fail over",
             some(&ids)
         );

@@ -263,7 +263,7 @@ fn expiring_metadata(survey: &Survey) -> Option<Problem> {
     let keeps = |id| survey.facts(id).is_some_and(|it| it.remote_metadata_expiry.is_some());
     let all_keep = survey.cluster.nodes.iter().all(|it| !it.is_broker || keeps(it.id));
     let text = format!(
-        "__remote_log_metadata has {config}, by which a broker of Kafka or of an older release would \
+        "__remote_log_metadata has {config}, by which a broker of Kafka would \
          lose the list of remote segments"
     );
     let fix = "odradek topic alter __remote_log_metadata --config retention.ms=-1 --config \

@@ -105,8 +105,7 @@ fn older_leaders(survey: &Survey) -> Vec<Problem> {
             replication::names::SCHEMAS => "schemas can only be read",
             _ => "its schema ids are not validated",
         };
-        let text =
-            format!("broker {id} runs Kafka or an older release and leads {topic}, so {effect}");
+        let text = format!("broker {id} runs Kafka and leads {topic}, so {effect}");
         if problems.iter().all(|it| it.text != text) {
             let fix = match can_drain(survey, id) {
                 true => format!("upgrade it, or run odradek node drain {id}"),
@@ -241,7 +240,7 @@ fn controller_users(facts: &Facts) -> Vec<Problem> {
 
 /// The version of a node that has responded.
 pub fn version(facts: &Facts) -> &str {
-    if facts.has(section::NODE) { &facts.node.version } else { "Kafka/older" }
+    if facts.has(section::NODE) { &facts.node.version } else { "Kafka" }
 }
 
 fn versions(survey: &Survey) -> Option<Problem> {
@@ -255,7 +254,7 @@ fn versions(survey: &Survey) -> Option<Problem> {
     (nodes.len() > 1).then(|| Level::Warning.problem("mixed-versions", text, fix))
 }
 
-/// Kafka's nodes and older releases do not send `knows_groups`.
+/// Kafka's nodes do not send `knows_groups`.
 fn ignored_group_acls(survey: &Survey) -> Option<Problem> {
     let nodes = || survey.nodes.values().flatten();
     let ids: Vec<_> = nodes().filter(|it| !it.node.knows_groups).map(|it| it.node_id).collect();
@@ -268,7 +267,7 @@ fn ignored_group_acls(survey: &Survey) -> Option<Problem> {
         some(ids)
     );
     let fix = "set odradek.oauth.groups.claim on every broker that takes OAuth tokens, and upgrade \
-               the nodes that run Kafka or an older release";
+               the nodes that run Kafka";
     Some(Level::Warning.problem("group-acls-ignored", text, fix))
 }
 

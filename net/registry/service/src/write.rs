@@ -79,7 +79,7 @@ impl Shell {
         let id = self.registry.state().highest_id;
         let (known, epoch) =
             self.core.with_image(|image| (highest_schema_id(image), image.provenance().epoch));
-        // A controller of Kafka or of an older release accepts the report and notes nothing.
+        // A controller of Kafka accepts the report and notes nothing.
         if id <= known || self.reported.get() == (id, epoch) {
             return;
         }
@@ -264,7 +264,7 @@ fn outcome(leader: BrokerId, sent: Result<(), Failure>) -> Result<Attempt, Strin
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(Attempt::Conflict),
         ErrorCode::UNSUPPORTED_VERSION => {
             let text = format!(
-                "Leader not known. Broker {leader} leads {TOPIC}, but runs Kafka or an older release, \
+                "Leader not known. Broker {leader} leads {TOPIC}, but runs Kafka, \
                  so schemas can only be read. Upgrade it, or move the partition to another broker"
             );
             Response::error(50004, &text)

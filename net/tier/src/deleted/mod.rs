@@ -105,7 +105,7 @@ impl Holders {
     ) -> Option<String> {
         if let Some(node) = older_node(image) {
             return Some(format!(
-                "node {node} is Apache Kafka or an older Odradek; upgrade or remove it"
+                "node {node} is Apache Kafka or Odradek 0.3; upgrade or remove it"
             ));
         }
         let config = TopicConfig::effective(&task.core.config(), &deleted.configs(image));

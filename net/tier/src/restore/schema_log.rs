@@ -21,7 +21,7 @@ pub(super) fn lock_if_lost(topic: &mut BackupTopic, timestamp: i64, report: &Rep
     if !is_registrys || !topic.logs.is_empty() {
         return;
     }
-    let why = topic.unsaved.take().unwrap_or_else(|| "an older release wrote it".to_owned());
+    let why = topic.unsaved.take().unwrap_or_else(|| "a release before 0.3 wrote it".to_owned());
     let text = format!(
         "the backup lacks the records of {SCHEMAS}, so records that use those schemas cannot be decoded \
          ({why}). The registry is read-only, so that no new schema gets an old id. Import the schemas \

@@ -185,7 +185,7 @@ wire! {
         remote_metadata_expiry: Option<String> [0.., tag 10] = None,
         /// Why the node's schema registry cannot follow `_schemas`. It comes with `dirs` or `replicas`.
         registry_failure: Option<String> [0.., tag 11] = None,
-        /// `_schemas` and one validated topic, if Kafka or an older release leads them. It comes with
+        /// `_schemas` and one validated topic, if Kafka leads them. It comes with
         /// `dirs` or `replicas`.
         older_leaders: Vec<OlderLeader> [0.., tag 12],
         /// Why the file with the store's credentials cannot be used. It comes with `store`.

@@ -1,6 +1,6 @@
 //! What mirrors forbid: changes of read-only topics, and nodes that would not keep them read-only.
 //!
-//! An active controller of Kafka or of an older release enforces none of this, and it cannot stop a mirror.
+//! An active controller of Kafka enforces none of this, and it cannot stop a mirror.
 //! Rejecting its registration would not keep it from being elected, but would hide it from `odradek status`.
 //! So such a controller only prevents a start. Brokers keep the topics read-only without the controller.
 
@@ -13,7 +13,7 @@ use crate::features::SERVES_MIRRORS;
 use crate::image::{ConfigMap, Image};
 use crate::mirror::{MirroredTopic, TopicState};
 
-/// A registered node of Kafka or of a release without mirrors, and its role.
+/// A registered node of Kafka, and its role.
 fn node_without_mirrors(image: &Image) -> Option<(&'static str, BrokerId)> {
     let brokers = image.brokers().iter().filter(|it| !it.features.contains_key(SERVES_MIRRORS));
     // Below `metadata.version` 33 the registration of a removed controller cannot be deleted.
@@ -27,7 +27,7 @@ impl Controller {
     pub(super) fn check_all_serve_mirrors(&self) -> Result<(), Rejection> {
         let Some((role, id)) = node_without_mirrors(&self.image) else { return Ok(()) };
         forbidden(format!(
-            "The {role} {id} is Apache Kafka or a release of Odradek without mirrors, and would not \
+            "The {role} {id} is Apache Kafka, and would not \
              keep mirrored topics read-only. Upgrade that node, or remove it from the cluster."
         ))
     }

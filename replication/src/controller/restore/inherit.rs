@@ -43,7 +43,7 @@ impl Controller {
         };
         if let Some(node) = older_node(&self.image) {
             return reject(format!(
-                "node {node} is Apache Kafka or an older Odradek, and could begin a replica without its \
+                "node {node} is Apache Kafka or Odradek 0.3, and could begin a replica without its \
                  records; upgrade or remove it first"
             ));
         }

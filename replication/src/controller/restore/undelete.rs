@@ -13,7 +13,6 @@ use crate::controller::kept::{Deleted, State};
 use crate::controller::{
     Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, OperationContext, Rejection,
 };
-use crate::features::{GUARDED_TIERS, SERVES_TIERS};
 use crate::image::Image;
 
 /// An undelete that has begun and not ended. A deleted topic has at most one.
@@ -122,10 +121,10 @@ impl Controller {
         let configs = new.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
         let is_tiered = !new.partitions.is_empty() || TopicConfig::enables_tiering(&configs);
         for broker in self.image.brokers().iter().filter(|_| is_tiered) {
-            if !broker.features.get(SERVES_TIERS).is_some_and(|it| it.contains(GUARDED_TIERS)) {
+            if !broker.serves_tiers() {
                 return reject(format!(
-                    "broker {} is Apache Kafka, an older Odradek, or has no odradek.tier.url, so it \
-                     could delete the segments or fail to serve them; upgrade or remove it first",
+                    "broker {} is Apache Kafka or has no odradek.tier.url, so it \
+                     could delete the segments or fail to serve them; give it the store, or remove it first",
                     broker.id
                 ));
             }

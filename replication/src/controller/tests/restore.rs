@@ -8,7 +8,7 @@ const ID: TopicId = TopicId(Uuid([7; 16]));
 
 /// A cluster of one broker that has a store.
 fn with_store() -> World {
-    with_level(1)
+    with_level(GUARDED_TIERS)
 }
 
 fn with_level(max: i16) -> World {
@@ -95,13 +95,15 @@ fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
 }
 
 #[test]
-fn an_undelete_creates_its_topic_only_while_it_is_recorded_and_no_broker_is_older() {
+fn an_undelete_creates_its_topic_only_while_it_is_recorded_and_every_broker_has_a_store() {
     let undelete = Undelete { source: TopicId(Uuid([6; 16])), copy: ID, name: "t".to_owned() };
     let [begin, create, end] =
         [phase::UNDELETE_BEGUN, phase::UNDELETE_CREATED, phase::UNDELETE_ENDED]
             .map(|phase| undelete.step(phase, with_topic("x").topics.remove(0)));
-    assert!(take(&mut with_store(), &begin).is_err_and(|it| it.contains("an older Odradek")));
-    let mut world = with_level(GUARDED_TIERS);
+    assert!(
+        take(&mut with_level(0), &begin).is_err_and(|it| it.contains("has no odradek.tier.url"))
+    );
+    let mut world = with_store();
     for (step, records) in [(&begin, 1), (&begin, 0), (&end, 1), (&end, 0)] {
         assert_eq!(take(&mut world, step), Ok((records, 0)));
     }

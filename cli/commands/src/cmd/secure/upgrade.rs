@@ -68,7 +68,10 @@ fn next_round(survey: &Survey) -> Result<Option<i8>> {
             Some(Err(missing)) => bail!("node {id} {missing}; start it, or remove it, first"),
             None => bail!("node {id} has no known address; start it, or remove it, first"),
         };
-        ensure!(facts.node.secure_round >= 0, "node {id} runs an older release; upgrade it first");
+        ensure!(
+            facts.node.secure_round >= 0,
+            "node {id} runs Odradek 0.3 or Kafka; upgrade it first"
+        );
         rounds.push(facts.node.secure_round);
     }
     Ok(rounds.into_iter().filter(|round| *round > 0).min())

@@ -80,9 +80,10 @@ fn nodes<'a>(survey: &'a Survey, only: &[i32]) -> Vec<Node<'a>> {
     let shown = survey.cluster.nodes.iter().filter(|it| only.is_empty() || only.contains(&it.id));
     let nodes = shown.map(|it| {
         let load = match survey.nodes.get(&it.id).unwrap_or(&Err(MissingFacts::Silent)) {
-            Ok(_) => survey.facts(it.id).and_then(|it| it.load.as_ref()).ok_or_else(|| {
-                "runs Apache Kafka or an older release, which does not report its load".to_owned()
-            }),
+            Ok(_) => survey
+                .facts(it.id)
+                .and_then(|it| it.load.as_ref())
+                .ok_or_else(|| "runs Apache Kafka, which does not report its load".to_owned()),
             Err(why) => Err(printable(&why.to_string())),
         };
         Node { id: it.id, address: &it.address, load }

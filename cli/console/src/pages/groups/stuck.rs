@@ -242,8 +242,7 @@ fn apply(
 const PARTITIONS_MAX: usize = 64;
 const LIST_LIMIT: Duration = Duration::from_secs(2);
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);
-const NOT_REPORTED: &str =
-    "Apache Kafka and older releases of Odradek do not report who holds a record.";
+const NOT_REPORTED: &str = "Apache Kafka does not report who holds a record.";
 const RELEASED: &str =
     "The records are delivered again at once, even if a member is still working on them.";
 const REJECTED: &str = "The records are never delivered again. They become dead letters, unless the \

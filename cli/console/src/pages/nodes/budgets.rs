@@ -12,7 +12,7 @@ use crate::request::Request;
 use crate::view::cell::shown;
 use crate::view::{Cell, Page, Table, Tone, cell};
 
-/// Adds nothing for a node of Kafka or of a release that reports no budgets.
+/// Adds nothing for a node of Kafka, which reports no budgets.
 pub(super) fn add(page: Page, request: &Request<'_>, budgets: &[BudgetFacts]) -> Page {
     if budgets.is_empty() {
         return page;

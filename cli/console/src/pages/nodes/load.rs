@@ -19,7 +19,7 @@ pub(super) struct Core<'a> {
     pub(super) node: i32,
     pub(super) core: Option<i32>,
     pub(super) replicas: Vec<Replica<'a>>,
-    /// Older releases do not report the load.
+    /// Kafka does not report the load.
     pub(super) load: Option<&'a CoreLoad>,
     pub(super) size: i64,
     pub(super) traffic: Option<i64>,

@@ -90,13 +90,7 @@ fn summary(page: Page, row: &Row<'_>) -> Page {
     }
     if row.facts.is_some_and(|it| !it.has(section::NODE)) {
         let text = html! {
-            "This node runs Apache Kafka or an early release, which report no cores, traffic or \
-             growth of disks."
-        };
-        page = page.notice(Tone::Plain, text);
-    } else if row.facts.is_some() && load.is_none() {
-        let text = html! {
-            "This node runs an older release, which does not report how busy its cores and drives are."
+            "This node runs Apache Kafka, which reports no cores, traffic or growth of disks."
         };
         page = page.notice(Tone::Plain, text);
     }

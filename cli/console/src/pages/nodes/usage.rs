@@ -14,7 +14,7 @@ use crate::url::Url;
 use crate::view::cell::shown;
 use crate::view::{Cell, Page, Table, Tone, cell};
 
-/// One core. Older releases report only its replicas, and a controller has none.
+/// One core. A controller has no replicas on it.
 struct Row<'a> {
     id: Option<i32>,
     load: Option<&'a CoreLoad>,

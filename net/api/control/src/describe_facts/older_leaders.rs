@@ -15,7 +15,7 @@ pub(super) fn of(viewer: &Viewer<'_>) -> Vec<OlderLeader> {
 }
 
 fn find(image: &Image, has_registry: bool, sees: &dyn Fn(&str) -> bool) -> Vec<OlderLeader> {
-    // The releases that validate are also those that append schemas.
+    // The brokers that validate are also those that append schemas. Kafka's do neither.
     let older = image.brokers().iter().filter(|it| !it.features.contains_key(VALIDATES_SCHEMAS));
     let older: Vec<BrokerId> = older.map(|it| it.id).collect();
     if older.is_empty() {

@@ -284,7 +284,7 @@ fn may_continue(
         Admission::Continue => Ok(true),
         Admission::Wait => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
         Admission::CopyAgain { .. } => {
-            // Apache Kafka and older releases then truncate their whole log too.
+            // Apache Kafka then truncates its whole log too.
             let epoch = part.want.last_epoch.max(LeaderEpoch(0));
             found.diverging = Some(EpochEnd { epoch, end: Offset::ZERO });
             Ok(false)

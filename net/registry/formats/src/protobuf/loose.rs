@@ -1,8 +1,8 @@
 //! Texts by which a schema is found that Confluent's registry has stored in a changed form.
 //!
 //! That registry joins the repeated keys of an option, reads some escapes differently, and drops most
-//! options of a descriptor. We store what was sent, and so do our older releases, whose nodes must find
-//! it again. These texts are therefore only compared, and never stored.
+//! options of a descriptor. We store what was sent, because every node must find it again.
+//! These texts are therefore only compared, and never stored.
 
 use std::mem::take;
 

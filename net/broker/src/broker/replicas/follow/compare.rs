@@ -1,7 +1,7 @@
 //! Compares [unproven](net_core::core::unproven) replicas with their leaders, as [`LocalLogEnd::compare`] decides.
 //!
 //! Such a replica sends no Fetch as a follower until it is proven, so no leader can add it to the ISR. The comparison
-//! needs only OffsetsForLeaderEpoch and a Fetch with the debugging id, which Apache Kafka and older releases serve too.
+//! needs only OffsetsForLeaderEpoch and a Fetch with the debugging id, which Apache Kafka serves too.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
