@@ -3,6 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::temporal::SpanParser;
+
 /// A plain number, or one with the suffix `B`, `KB`, `MB`, `GB`, `TB` (powers of 1000) or `KiB`,
 /// `MiB`, `GiB`, `TiB` (powers of 1024).
 ///
@@ -20,6 +23,13 @@ pub fn duration(text: &str) -> Result<Duration, UnitError> {
     let seconds = scaled(text, TIME_UNITS)?;
     Duration::try_from_secs_f64(seconds)
         .map_err(|_| UnitError { text: text.to_owned(), units: TIME_UNITS })
+}
+
+/// The milliseconds of an ISO 8601 duration such as `P1DT2H3M4.5S`, in which a day has 24 hours.
+#[must_use]
+pub fn iso_millis(text: &str) -> Option<i64> {
+    let span = SpanParser::new().parse_span(text).ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_millis().try_into().ok()
 }
 
 /// The text is not a number with a valid unit.

@@ -3,7 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
-use time::{Date, Month, OffsetDateTime};
+use jiff::civil::{DateTime, Time};
+use jiff::fmt::temporal::Pieces;
 
 /// Unix milliseconds of `YYYY-MM-DDThh:mm[:ss[.sss]]`, in UTC unless `Z`, `±h`, `±hh`, `±hhmm` or
 /// `±h:mm` follows. A date alone means its start in UTC. It also reads times as the console shows them.
@@ -16,19 +17,29 @@ pub fn moment(text: &str) -> Result<i64> {
     })
 }
 
-fn read_moment(text: &str) -> Result<i64, String> {
-    if text.contains('-') && !text.contains(['T', ' ']) {
-        return Ok(days(text)? * DAY_MS);
+fn read_moment(text: &str) -> Result<i64> {
+    let iso = as_iso(text);
+    let pieces = Pieces::parse(&iso)?;
+    let offset_s = match pieces.to_numeric_offset() {
+        Some(offset) => offset.seconds(),
+        None if pieces.time_zone_annotation().is_some() => bail!("its zone has no offset"),
+        None => 0,
+    };
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    Ok(i64::try_from(local.duration_since(EPOCH).as_millis())? - i64::from(offset_s) * 1000)
+}
+
+/// ISO 8601 lacks the console's ` UTC`, a space before the offset, and an offset's hour of one digit.
+fn as_iso(text: &str) -> String {
+    if let Some(local) = text.strip_suffix(" UTC") {
+        return format!("{local}Z");
     }
-    let (date, time) =
-        text.split_once(['T', ' ']).ok_or("date and time are not separated by a T")?;
-    let days = days(date)?;
-    let time = time.strip_suffix(" UTC").filter(|it| !it.contains(['+', '-'])).unwrap_or(time);
-    let zone_at = time.find(['Z', '+', '-']).unwrap_or(time.len());
-    let (time, zone) = time.split_at(zone_at);
-    let time = time_of_day(time.trim_end()).ok_or("it has no time of day from 00:00 to 23:59")?;
-    let offset = zone_offset(zone).ok_or_else(|| format!("{zone} is not a time zone"))?;
-    Ok(days * DAY_MS + time - offset)
+    let Some(at) = text.rfind(['+', '-']).filter(|at| text[..*at].contains(':')) else {
+        return text.to_owned();
+    };
+    let (local, sign, offset) = (text[..at].trim_end(), &text[at..=at], &text[at + 1..]);
+    let zero = if offset.find(':').unwrap_or(offset.len()) == 1 { "0" } else { "" };
+    format!("{local}{sign}{zero}{offset}")
 }
 
 /// Parses a record timestamp: Unix milliseconds, or the format of [`moment`].
@@ -54,21 +65,8 @@ pub fn other_unit(ms: i64) -> Option<String> {
 
 /// Milliseconds of `PnDTnHnMnS`, whose parts may be left out; negative where it begins with `-`.
 pub fn span(text: &str) -> Result<i64> {
-    let rejection = || format!("{text:?} is not of the form PnDTnHnMnS");
-    let upper = text.to_ascii_uppercase();
-    let (sign, rest) = match upper.strip_prefix('-') {
-        Some(rest) => (-1.0, rest),
-        None => (1.0, upper.as_str()),
-    };
-    let rest = rest.strip_prefix('P').with_context(rejection)?;
-    let (days, clock) = rest.split_once('T').unwrap_or((rest, ""));
-    if rest.is_empty() || rest.ends_with('T') {
-        bail!(rejection());
-    }
-    let days = units(days, &[('D', 86_400_000.0)]).with_context(rejection)?;
-    let units_of_day = [('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)];
-    let clock = units(clock, &units_of_day).with_context(rejection)?;
-    Ok((sign * (days + clock)) as i64)
+    config::units::iso_millis(text)
+        .with_context(|| format!("{text:?} is not of the form PnDTnHnMnS"))
 }
 
 /// Milliseconds of a duration with a unit, such as `1h`, or in the form of [`span`].
@@ -84,81 +82,12 @@ pub fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Parses numbers with unit suffixes and sums them. Each unit may occur once, in the given order.
-fn units(text: &str, units: &[(char, f64)]) -> Option<f64> {
-    let (mut rest, mut sum) = (text, 0.0);
-    for &(unit, ms) in units {
-        if let Some((number, after)) = rest.split_once(unit) {
-            sum += number.parse::<f64>().ok().filter(|number| number.is_finite())? * ms;
-            rest = after;
-        }
-    }
-    rest.is_empty().then_some(sum)
-}
-
-/// Days from 1970-01-01 to `YYYY-MM-DD`.
-fn days(date: &str) -> Result<i64, String> {
-    let parts: Vec<_> = date.split('-').map(number).collect();
-    let [Some(year), Some(month @ 1..=12), Some(day)] = parts[..] else {
-        return Err(format!("{date} is not a date"));
-    };
-    if date.find('-') != Some(4) {
-        return Err("the year has not four digits".to_owned());
-    }
-    let name = Month::January.nth_next((month - 1) as u8);
-    let found = u8::try_from(day).ok().map(|day| Date::from_calendar_date(year as i32, name, day));
-    match found {
-        Some(Ok(date)) => Ok((date - OffsetDateTime::UNIX_EPOCH.date()).whole_days()),
-        _ => Err(format!("month {month} of {year} has {} days", name.length(year as i32))),
-    }
-}
-
-/// Milliseconds since midnight of `hh:mm[:ss[.sss]]`.
-fn time_of_day(text: &str) -> Option<i64> {
-    let mut parts = text.splitn(3, ':');
-    let hours = number(parts.next()?).filter(|hours| *hours < 24)?;
-    let minutes = number(parts.next()?).filter(|minutes| *minutes < 60)?;
-    let seconds: f64 = match parts.next() {
-        Some(text) if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') => {
-            text.parse().ok()?
-        }
-        Some(_) => return None,
-        None => 0.0,
-    };
-    (seconds < 60.0).then_some((hours * 60 + minutes) * 60_000 + (seconds * 1000.0).round() as i64)
-}
-
-/// Parses a time zone into its offset from UTC, in milliseconds.
-fn zone_offset(text: &str) -> Option<i64> {
-    let sign = match text.chars().next() {
-        None => return Some(0),
-        Some('Z') => return (text.len() == 1).then_some(0),
-        Some('-') => -1,
-        Some(_) => 1,
-    };
-    let digits = &text[1..];
-    let (hours, minutes) = match digits.split_once(':') {
-        Some((hours, minutes)) => (hours, Some(minutes)),
-        None if digits.len() == 4 => digits.split_at_checked(2).map(|(h, m)| (h, Some(m)))?,
-        None => (digits, None),
-    };
-    let minutes = match minutes {
-        Some(minutes) if minutes.len() == 2 => number(minutes).filter(|it| *it < 60)?,
-        Some(_) => return None,
-        None => 0,
-    };
-    let hours = number(hours).filter(|it| *it <= ZONE_HOURS_MAX)?;
-    Some(sign * (hours * 60 + minutes) * 60_000)
-}
-
 /// Parses a number that consists only of digits.
 fn number(text: &str) -> Option<i64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
-const DAY_MS: i64 = 86_400_000;
-/// The largest zone offset that Java accepts. The largest in use is +14:00.
-const ZONE_HOURS_MAX: i64 = 18;
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 #[cfg(test)]
 mod tests {
@@ -183,25 +112,29 @@ mod tests {
         ] {
             assert_eq!(moment(text).expect(text), ms, "{text}");
         }
-        for (wrong, why) in [
-            ("garbage", "not separated by a T"),
-            ("2020-13-01T00:00:00", "2020-13-01 is not a date"),
-            ("01/02/2024T00:00:00", "01/02/2024 is not a date"),
-            ("2026-11-31T00:00:00", "month 11 of 2026 has 30 days"),
-            ("2100-02-29T00:00:00", "month 2 of 2100 has 28 days"),
-            ("26-12-10T00:00:00", "the year has not four digits"),
-            ("2020-02-30", "month 2 of 2020 has 29 days"),
-            ("2020-01-01T24:00:00", "no time of day"),
-            ("2020-01-01T00:00:1e1", "no time of day"),
-            ("9223372036854775807-01-01T00:00", "the year has not four digits"),
-            ("2020-01-01T00:00+53:00", "+53:00 is not a time zone"),
-            ("2020-01-01 00:00 +02 UTC", "+02 UTC is not a time zone"),
-            ("2020-01-01T00:00+530", "+530 is not a time zone"),
-            ("2020-01-01T00:00+009223372036854775807", "is not a time zone"),
+        assert_eq!(moment("9999-12-31T23:59:59Z").expect("valid"), 253_402_300_799_000);
+        for wrong in [
+            "garbage",
+            "1796860800000",
+            "2020-13-01T00:00:00",
+            "01/02/2024T00:00:00",
+            "2100-02-29T00:00:00",
+            "26-12-10T00:00:00",
+            "2020-02-30",
+            "2020-01-01T24:00:00",
+            "2020-01-01T00:00:1e1",
+            "9223372036854775807-01-01T00:00",
+            "2020-01-01T00:00+53:00",
+            "2020-01-01 00:00 +02 UTC",
+            "2020-01-01T00:00+530",
+            "2020-01-01T00:00+009223372036854775807",
+            "2020-01-01T00:00[Europe/Berlin]",
         ] {
             let said = moment(wrong).expect_err(wrong).to_string();
-            assert!(said.contains(why) && said.contains("YYYY-MM-DDThh:mm:ss"), "{said}");
+            assert!(said.contains(wrong) && said.contains("YYYY-MM-DDThh:mm:ss"), "{said}");
         }
+        let said = moment("2026-11-31T00:00:00").expect_err("no such day").to_string();
+        assert!(said.contains("1..=30"), "{said}");
     }
 
     #[test]
@@ -238,7 +171,7 @@ mod tests {
         ] {
             assert_eq!(span(text).expect(text), ms, "{text}");
         }
-        for wrong in ["", "P", "PT", "1h", "PT1", "PTS", "PT1S1H"] {
+        for wrong in ["", "P", "PT", "1h", "PT1", "PTS", "PT1S1H", "P1M"] {
             assert!(span(wrong).is_err(), "{wrong}");
         }
     }

@@ -75,7 +75,7 @@ fn plans_and_times_are_not_guessed() {
 
     let at = ["--topic", "orders"];
     for (how, why) in [
-        (["--to-datetime", "2026-11-31T00:00:00"], "month 11 of 2026 has 30 days"),
+        (["--to-datetime", "2026-11-31T00:00:00"], "1..=30"),
         (["--to-timestamp", "1796860800"], "as 1796860800000"),
     ] {
         let rejected = reset(&[&at, &how[..]].concat()).expect_failure();

@@ -212,35 +212,14 @@ fn reset(value: &Value) -> Result<(), Problem> {
     )))
 }
 
-/// The milliseconds of a non-negative ISO 8601 duration such as `P1DT2H3M4.5S`. Each part is
-/// optional, but at least one is required.
+/// The milliseconds of a duration such as `P1DT2H3M4.5S`. The cluster's other nodes may be Kafka's, so this
+/// takes no weeks, no sign, and a fraction only of seconds.
 fn duration_ms(text: &str) -> Option<i64> {
-    let upper = text.to_ascii_uppercase();
-    let rest = upper.strip_prefix('P').filter(|rest| !rest.is_empty())?;
-    let (days, mut time) = match rest.split_once('T') {
-        Some((_, "")) => return None,
-        Some((days, time)) => (days, time),
-        None => (rest, ""),
-    };
-    let whole = |text: &str, unit_ms: i64| {
-        let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        is_number.then(|| text.parse().unwrap_or(i64::MAX).saturating_mul(unit_ms))
-    };
-    let mut ms = if days.is_empty() { 0 } else { whole(days.strip_suffix('D')?, 86_400_000)? };
-    for (unit, unit_ms) in [('H', 3_600_000), ('M', 60_000)] {
-        if let Some((number, later)) = time.split_once(unit) {
-            ms = ms.saturating_add(whole(number, unit_ms)?);
-            time = later;
-        }
-    }
-    if time.is_empty() {
-        return Some(ms);
-    }
-    let seconds = time.strip_suffix('S')?;
-    let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
-    let fraction = format!("{fraction}000");
-    whole(&fraction, 0)?;
-    Some(ms.saturating_add(whole(seconds, 1_000)?).saturating_add(whole(&fraction[..3], 1)?))
+    let text = text.to_ascii_uppercase();
+    let is_javas = text.starts_with('P')
+        && !text.contains(['Y', 'W', ','])
+        && (text.ends_with('S') || !text.contains('.'));
+    crate::units::iso_millis(&text).filter(|_| is_javas)
 }
 
 #[cfg(test)]
@@ -253,6 +232,7 @@ mod tests {
             assert!(duration_ms(text).is_some(), "{text}");
         }
         assert_eq!(duration_ms("P1DT2H3M4.5S"), Some(93_784_500));
+        assert_eq!(["P1W", "P1M", "PT1.5H"].map(duration_ms), [None; 3]);
         for text in ["", "P", "PT", "1H", "PT1", "P1H", "PT1D", "PT-1S", "-PT1S", "PT1S1M", "P1DT"]
         {
             assert_eq!(duration_ms(text), None, "{text}");

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 use super::run_page::{self, by_second, over_time, rate_of};
 use super::svg::{Axis, Bar, COLOURS, Line, bars, escape, lines};
@@ -316,8 +316,8 @@ pub(super) fn figure_box(svg: &str) -> String {
 
 /// Formats a Unix time as a date and minute in UTC.
 pub(super) fn date(unix: u64) -> String {
-    match i64::try_from(unix).map(OffsetDateTime::from_unix_timestamp) {
-        Ok(Ok(at)) => format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),
+    match i64::try_from(unix).map(Timestamp::from_second) {
+        Ok(Ok(at)) => at.strftime("%Y-%m-%d %H:%M UTC").to_string(),
         _ => format!("Unix time {unix}"),
     }
 }

@@ -4,10 +4,10 @@
 //! known, as in Kafka's responses.
 
 use client::times::timestamp;
+use jiff::Timestamp;
 use maud::{Html, html};
 use operations::words::{printable, size, span};
 use serde_json::Value;
-use time::OffsetDateTime;
 
 use crate::url::Url;
 
@@ -203,10 +203,7 @@ pub(crate) fn utc(ms: i64) -> String {
 }
 
 fn date_and_time(ms: i64) -> Option<String> {
-    let at = OffsetDateTime::from_unix_timestamp(ms / 1000).ok()?;
-    let (hour, minute, second) = at.to_hms();
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-    Some(format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}"))
+    Some(Timestamp::from_second(ms / 1000).ok()?.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
 /// Parses a time as the commands do, or as a page shows it in any zone.

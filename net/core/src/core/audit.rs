@@ -391,16 +391,8 @@ impl State {
 
 /// Unix milliseconds as RFC 3339 writes them, in UTC.
 fn time(unix_ms: i64) -> String {
-    let (days, ms) = (unix_ms.div_euclid(86_400_000), unix_ms.rem_euclid(86_400_000));
-    // In cycles of 400 years that begin with March, so that a leap day ends its year.
-    let (cycle, day) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (year, month) = (cycle * 400 + year + i64::from(month >= 10), (month + 2) % 12 + 1);
-    let (hour, minute, second, ms) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let time = jiff::Timestamp::from_millisecond(unix_ms);
+    time.map_or_else(|_| unix_ms.to_string(), |it| format!("{it:.3}"))
 }
 
 /// The outcome of a change that was rejected, because the log cannot be written.

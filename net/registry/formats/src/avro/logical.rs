@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use time::{Date, Month};
+use jiff::SignedDuration;
+use jiff::civil::Date;
 
 use super::model::{Kind, Logical, Type};
 use crate::json::Json;
@@ -13,8 +14,7 @@ const MAX_DECIMAL_BYTES: usize = 128;
 /// The digits of the largest number in that many bytes.
 const MAX_DECIMAL_DIGITS: usize = 308;
 const DAY_SECONDS: i64 = 86_400;
-/// The Julian day on which Unix time begins.
-const EPOCH_DAY: i32 = 2_440_588;
+const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// The specification says to ignore one that is unknown or invalid.
 pub(super) fn of(kind: &Kind, json: &Json) -> Option<Logical> {
@@ -191,17 +191,15 @@ impl Logical {
 }
 
 fn show_date(days: i64) -> Option<String> {
-    let date = Date::from_julian_day(i32::try_from(days).ok()?.checked_add(EPOCH_DAY)?).ok()?;
-    let (year, month, day) = date.to_calendar_date();
-    (0..=9999).contains(&year).then(|| format!("{year:04}-{:02}-{day:02}", month as u8))
+    let date = EPOCH.checked_add(SignedDuration::from_secs(days.checked_mul(DAY_SECONDS)?)).ok()?;
+    (date.year() >= 0).then(|| date.to_string())
 }
 
 fn read_date(text: &str) -> Option<i64> {
     let (year, rest) = text.split_once('-').filter(|(year, _)| year.len() == 4)?;
     let (month, day) = rest.split_once('-')?;
-    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-    Some((date.to_julian_day() - EPOCH_DAY).into())
+    let date = Date::new(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?).ok()?;
+    Some(date.duration_since(EPOCH).as_secs() / DAY_SECONDS)
 }
 
 fn show_time(value: i64, digits: u32) -> Option<String> {

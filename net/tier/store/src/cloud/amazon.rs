@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use jiff::Timestamp;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::failure::{Failure, field};
 use super::file::{read_authorization, read_token};
@@ -77,9 +76,9 @@ async fn of_instance(url: &str, guard: &Guard) -> Result<String, Failure> {
 fn keys<'a>(get: impl Fn(&str) -> Option<&'a str>, token: &str) -> Option<(Token, Duration)> {
     // The library puts the id and the token into headers.
     let text = |name| get(name).filter(|it| it.bytes().all(|it| it.is_ascii_graphic()));
-    let end = OffsetDateTime::parse(get("Expiration")?, &Rfc3339).ok()?;
+    let end: Timestamp = get("Expiration")?.parse().ok()?;
     // EC2 keeps giving keys past their end during an outage of its own, and S3 still accepts them.
-    let life = Duration::try_from(end - OffsetDateTime::now_utc())
+    let life = Duration::try_from(end.duration_since(Timestamp::now()))
         .unwrap_or(Duration::from_secs(SECONDS_LEFT_MIN));
     let access_key = Some((text("AccessKeyId")?.to_owned(), text("SecretAccessKey")?.to_owned()));
     Some((Token { text: text(token)?.to_owned(), access_key }, life))

@@ -13,6 +13,7 @@ use http_body_util::BodyExt;
 use hyper::Method;
 use hyper::header::{CONTENT_LENGTH, HeaderValue};
 use hyper::http::response::Parts;
+use jiff::Timestamp;
 use object_store::azure::{
     AzureAccessKey, AzureAuthorizer, AzureCredential, MicrosoftAzureBuilder, split_sas,
 };
@@ -21,8 +22,6 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{Attributes, StaticCredentialProvider};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::client::{Client, Deletes, FOREIGN, INSTANCE_URL, no_retries};
 use super::failure::{CHECK_KEY, Failure, field};
@@ -195,9 +194,8 @@ fn with_expiry(failure: Failure, credential: &AzureCredential) -> Failure {
 
 /// Azure's times may end after the day or the minute.
 fn is_past(expiry: &str) -> bool {
-    let forms = [expiry.to_owned(), expiry.replace('Z', ":00Z"), format!("{expiry}T00:00:00Z")];
-    let parsed = forms.iter().find_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok());
-    parsed.is_some_and(|it| it < OffsetDateTime::now_utc())
+    let end = expiry.parse::<Timestamp>().or_else(|_| format!("{expiry}T00:00Z").parse());
+    end.is_ok_and(|it| it < Timestamp::now())
 }
 
 /// The library completes an upload from uncommitted blocks only, which would fail the second time.

@@ -1,6 +1,7 @@
 //! The short JSON of Google's well-known types. A time that is out of range stays an object.
 
-use time::OffsetDateTime;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 
 use crate::Error;
 use crate::avro::read_timestamp;
@@ -95,12 +96,11 @@ fn is_wrapper(name: &str) -> bool {
 }
 
 fn format_timestamp(seconds: i64, nanos: i64) -> Option<String> {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok()?;
-    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.to_hms());
-    let (month, fraction) = (u8::from(month), fraction(nanos.try_into().ok()?)?);
-    (1..=9999).contains(&year).then(|| {
-        format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
-    })
+    // A `Timestamp` of jiff ends a day before the year 9999 does.
+    const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+    let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
+    let fraction = fraction(nanos.try_into().ok()?)?;
+    (time.year() >= 1).then(|| format!("{time}{fraction}Z"))
 }
 
 /// In JSON the paths are in camel case, and joined by commas.

@@ -1,6 +1,6 @@
 //! Amazon's sources of temporary keys, and the reasons for which a source rejects an identity.
 
-use time::OffsetDateTime;
+use jiff::{SignedDuration, Timestamp};
 
 use super::*;
 use crate::cloud::amazon::Source;
@@ -8,10 +8,7 @@ use crate::cloud::guard::{Guard, Route};
 
 /// A time that is this many seconds from now, as Amazon writes it.
 fn expiration(seconds: i64) -> String {
-    let end = OffsetDateTime::now_utc() + time::Duration::seconds(seconds);
-    let (hour, minute, second) = end.to_hms();
-    let (year, month, day) = (end.year(), u8::from(end.month()), end.day());
-    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    format!("{:.0}", Timestamp::now() + SignedDuration::from_secs(seconds))
 }
 
 fn keys(seconds: i64) -> String {
