@@ -37,6 +37,7 @@ pub mod text;
 pub mod tier;
 pub mod tls;
 pub mod units;
+pub mod words;
 
 mod choice;
 mod connections;

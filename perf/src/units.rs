@@ -5,6 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use config::units::UnitError;
+pub(crate) use config::words::{counted, percent};
+pub use config::words::{digits, nanos};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A number of bytes: a plain number, or one with the suffix `B`, `KB`, `MB`, `GB` (powers of 1000)
@@ -117,64 +119,6 @@ impl de::Visitor<'_> for Quantity {
     }
 }
 
-/// Formats a duration with three digits and a unit.
-#[must_use]
-pub fn nanos(ns: u64) -> String {
-    let ns = ns as f64;
-    let (value, unit) = match ns {
-        _ if ns < 1e3 => return format!("{ns:.0}ns"),
-        _ if ns < 1e6 => (ns / 1e3, "us"),
-        _ if ns < 1e9 => (ns / 1e6, "ms"),
-        _ => (ns / 1e9, "s"),
-    };
-    format!("{}{unit}", digits(value))
-}
-
-/// Formats a number with three digits, or as an integer with thousands separators.
-#[must_use]
-pub fn digits(value: f64) -> String {
-    match value {
-        _ if value == 0.0 => "0".to_owned(),
-        _ if value.abs() < 10.0 => trimmed(format!("{value:.2}")),
-        _ if value.abs() < 100.0 => trimmed(format!("{value:.1}")),
-        _ => grouped(value.round() as i64),
-    }
-}
-
-/// Formats a share of 1 in whole percent.
-pub(crate) fn percent(share: f64) -> String {
-    format!("{:.0} %", share.max(0.0) * 100.0)
-}
-
-/// Formats a count with its noun, in the singular or the plural.
-pub(crate) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
-    let count = count.try_into().unwrap_or(i64::MAX);
-    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
-}
-
-/// Formats an integer with spaces between the thousands.
-fn grouped(value: i64) -> String {
-    let digits = value.unsigned_abs().to_string();
-    let mut out = String::with_capacity(digits.len() + digits.len() / 3 + 1);
-    if value < 0 {
-        out.push('-');
-    }
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(' ');
-        }
-        out.push(digit);
-    }
-    out
-}
-
-fn trimmed(text: String) -> String {
-    match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,11 +135,5 @@ mod tests {
         }
         assert!("10".parse::<Span>().is_err(), "ten of what?");
         assert_eq!(Bytes(65_536).to_string(), "64KiB");
-        assert_eq!(nanos(1_234_567), "1.23ms");
-        assert_eq!(nanos(250_000_000), "250ms");
-        assert_eq!(digits(1_234_567.0), "1 234 567");
-        assert_eq!(digits(0.25), "0.25");
-        let counts = [0, 1, 1_000].map(|count| counted(count, "round"));
-        assert_eq!(counts, ["0 rounds", "1 round", "1 000 rounds"]);
     }
 }

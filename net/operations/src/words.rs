@@ -2,38 +2,7 @@
 
 use std::fmt::Display;
 
-pub use lean::count;
-
-/// A duration in its largest unit that gives at least two of them.
-pub fn span(ms: i64) -> String {
-    match ms / 1000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        // What is on hold until an operator ends that.
-        1_000_000_000_000.. => "unlimited time".to_owned(),
-        seconds => format!("{} d", seconds / 86_400),
-    }
-}
-
-/// A short duration, such as that of a sync.
-pub fn micros(us: i64) -> String {
-    let decimals = match us {
-        1..100 => 3,
-        100..1_000 => 2,
-        1_000..100_000 => 1,
-        _ => 0,
-    };
-    format!("{:.decimals$} ms", us as f64 / 1000.0)
-}
-
-pub fn size(bytes: i64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} B"),
-    }
-}
+pub use config::words::{count, grouped, micros, size, span};
 
 /// The first few items, and how many more there are.
 pub fn some(items: impl IntoIterator<Item = impl Display>) -> String {

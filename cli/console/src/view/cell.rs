@@ -186,15 +186,7 @@ pub(crate) fn fill(part: i64, whole: i64) -> Cell {
 }
 
 pub(crate) fn grouped(number: i64) -> String {
-    let digits = number.unsigned_abs().to_string();
-    let mut text = String::from(if number < 0 { "-" } else { "" });
-    for (nth, digit) in digits.chars().enumerate() {
-        if nth > 0 && (digits.len() - nth).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+    operations::words::grouped(number, ',')
 }
 
 /// `2026-01-31 12:00:00 UTC`, or the number if it is no date.
