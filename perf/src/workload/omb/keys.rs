@@ -7,7 +7,8 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
+use saphyr::{LoadableYamlNode, MarkedYaml, Scalar, YamlData};
 
 /// The keys that have not been read yet, and the errors so far.
 #[derive(Default)]
@@ -17,39 +18,27 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// Parses the part of YAML that the benchmark's files use: one mapping of scalars and `|` blocks.
+    /// Parses YAML that maps keys to scalars, as the benchmark's files do.
     pub(super) fn parse(text: &str) -> Result<Self> {
+        let documents = MarkedYaml::load_from_str(text)
+            .map_err(|error| anyhow!("line {}: {}", error.marker().line(), error.info()))?;
         let mut keys = Self::default();
-        let mut lines = text.lines().zip(1_u32..).peekable();
-        while let Some((line, number)) = lines.next() {
-            if is_blank(line) || line.trim_end() == "---" {
+        for document in &documents {
+            let YamlData::Mapping(pairs) = &document.data else {
+                ensure!(scalar(document)?.is_empty(), "its lines are not `key: value`");
                 continue;
+            };
+            for (key, value) in pairs {
+                let is_new = keys.values.insert(scalar(key)?, scalar(value)?).is_none();
+                ensure!(is_new, "line {} repeats a key: remove one", key.span.start.line());
             }
-            let pair = line.split_once(':').filter(|_| !line.starts_with([' ', '\t', '-']));
-            let pair = pair.and_then(|(key, value)| Some((key.trim(), scalar(value.trim())?)));
-            let (key, value) = pair.with_context(|| {
-                format!(
-                    "line {number} is not `key: value`; lists and nested keys are not supported"
-                )
-            })?;
-            let mut value = value.to_owned();
-            if matches!(value.as_str(), "|" | "|-" | "|+") {
-                value.clear();
-                while let Some((line, _)) =
-                    lines.next_if(|it| it.0.starts_with(' ') || is_blank(it.0))
-                {
-                    value.extend([line, "\n"]);
-                }
-            }
-            let is_new = keys.values.insert(key.to_owned(), value).is_none();
-            ensure!(is_new, "line {number} repeats {key}: remove one");
         }
         Ok(keys)
     }
 
     /// Reads a key's text. An empty value counts as none.
     pub(super) fn text(&mut self, key: &str) -> Option<String> {
-        self.values.remove(key).filter(|value| !matches!(value.as_str(), "" | "~" | "null"))
+        self.values.remove(key).filter(|value| !value.is_empty())
     }
 
     /// Reads and drops the keys that begin with one of `prefixes`.
@@ -135,15 +124,17 @@ pub(super) fn is_blank(line: &str) -> bool {
     line.trim_start().chars().next().is_none_or(|first| first == '#')
 }
 
-/// A value without its quotes and its comment; `None` if it is no simple scalar.
-fn scalar(value: &str) -> Option<&str> {
-    match value.chars().next() {
-        Some(quote @ ('"' | '\'')) => {
-            let (inside, rest) = value[1..].split_once(quote)?;
-            is_blank(rest).then_some(inside)
-        }
-        Some('[' | '{' | '&' | '*' | '!' | '>') => None,
-        Some('#') => Some(""),
-        _ => value.split(" #").next().map(str::trim_end),
-    }
+/// A scalar as text, which is empty for null.
+fn scalar(node: &MarkedYaml<'_>) -> Result<String> {
+    Ok(match &node.data {
+        YamlData::Value(Scalar::Null) => String::new(),
+        YamlData::Value(Scalar::Boolean(it)) => it.to_string(),
+        YamlData::Value(Scalar::Integer(it)) => it.to_string(),
+        YamlData::Value(Scalar::FloatingPoint(it)) => it.to_string(),
+        YamlData::Value(Scalar::String(it)) => it.to_string(),
+        _ => bail!(
+            "line {} is not `key: value`; lists and nested keys are not supported",
+            node.span.start.line()
+        ),
+    })
 }

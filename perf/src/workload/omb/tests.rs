@@ -77,7 +77,7 @@ fn what_cannot_be_done_is_rejected_by_name() {
         ("topics: 1", "topcs: 1", "topcs is not supported"),
         ("topics: 1", "topics: [1, 2]", "line 4"),
         ("topics: 1", "topics:\n  count: 1", "line 5"),
-        ("---", "topics: 2", "repeats topics"),
+        ("---", "topics: 2", "line 4: duplicated key"),
         ("---", "consumerBacklogSizeGB: 3", "consumerBacklogSizeGB must be 0"),
         ("---", "driverClass: Any", "give it with --driver"),
         ("6_000", "0", "producerRate must be above 0"),
