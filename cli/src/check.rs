@@ -1,6 +1,5 @@
 //! `odradek check`: gives the examinations in [`tune::check`] the steps of a real start.
 
-use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -87,7 +86,7 @@ impl StartChecks for CheckArgs {
     }
 
     fn controllers(&self, dir: &Path) -> Vec<HostPort> {
-        let bytes = fs::read(dir.join(CONTROLLERS_FILE)).unwrap_or_default();
+        let bytes = config::input::read_settings(dir.join(CONTROLLERS_FILE)).unwrap_or_default();
         decode_controllers(&bytes).unwrap_or_default()
     }
 }

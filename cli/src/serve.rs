@@ -1,6 +1,5 @@
 //! `odradek serve`: builds a node's configuration, and runs the broker until a signal stops it.
 
-use std::fs;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -104,7 +103,9 @@ fn configure_joined_broker(
     // Any address makes the settings valid, so that they show the log directories.
     let draft = configure(settings, &[&flags[..], &[servers("localhost:1".to_owned())]].concat());
     let draft = draft.ok().filter(|draft| !draft.roles().controller)?;
-    let read = |dir: &PathBuf| decode_controllers(&fs::read(dir.join(CONTROLLERS_FILE)).ok()?);
+    let read = |dir: &PathBuf| {
+        decode_controllers(&config::input::read_settings(dir.join(CONTROLLERS_FILE)).ok()?)
+    };
     let remembered = draft.log_dirs().iter().find_map(read)?;
     let remembered: Vec<_> = remembered.iter().map(ToString::to_string).collect();
     flags.extend([cluster, servers(remembered.join(","))]);
@@ -154,6 +155,8 @@ fn announce(ready: &ReadyNode, console: Option<String>) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

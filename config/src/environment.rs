@@ -106,7 +106,7 @@ fn unescaped(variable: &str, value: &str) -> Result<String, LoadError> {
 
 /// The content of a file that a variable names, without the line end.
 fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
-    let bytes = std::fs::read(path).map_err(|error| {
+    let bytes = crate::input::read_settings(path).map_err(|error| {
         // People put the password itself into these variables.
         let hidden = match variable.ends_with("_CREDENTIALS") {
             true => Some("the file that it names in /etc/kafka/secrets"),
@@ -122,7 +122,7 @@ fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
         let unreadable = Some(crate::UnreadableFile { path, kind: error.kind() });
         LoadError { unreadable, ..error_of(variable, message) }
     })?;
-    Ok(text::decode_or_latin1(&bytes).trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text::decode_java(&bytes).trim_end_matches(['\r', '\n']).to_owned())
 }
 
 fn error_of(variable: &str, message: String) -> LoadError {

@@ -184,7 +184,7 @@ pub struct UnreadableFile {
 
 impl LoadError {
     pub(crate) fn new(origin: Origin, message: String) -> Self {
-        Self { origin, message, unreadable: None }
+        Self { origin, message: crate::text::shortened(message), unreadable: None }
     }
 }
 

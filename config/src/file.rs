@@ -3,6 +3,7 @@
 //!
 //! In TOML, nested tables and dotted keys both map to Kafka's dotted names.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -12,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::error::{LoadError, Origin};
 use crate::keys::foreign::{self, Effect};
-use crate::{file_kind, keys, properties, secret, text};
+use crate::{input, keys, properties, secret, text};
 
 /// One `key = value` of a file, the value as Kafka would write it.
 #[derive(Debug, PartialEq)]
@@ -39,10 +40,9 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
     let fail = |line: usize, message: String| {
         vec![LoadError::new(Origin::File { path: path.to_owned(), line }, message)]
     };
-    file_kind::check_settings(path, bytes).map_err(|error| fail(error.line, error.to_string()))?;
     let entries = if is_properties(path) {
-        let found =
-            properties::parse(bytes).map_err(|error| fail(error.line, error.to_string()))?;
+        let found = properties::parse_settings(bytes)
+            .map_err(|error| fail(error.line, error.to_string()))?;
         // JAAS lines are exempt from this check, because their values are quoted and must not appear in an
         // error message.
         let is_jaas = |it: &properties::Property| it.key.ends_with(".jaas.config");
@@ -63,10 +63,7 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
         };
         found.into_iter().map(entry).collect()
     } else {
-        let text = text::decode(bytes).map_err(|error| {
-            let command = format!("iconv -f WINDOWS-1252 -t UTF-8 {}", path.display());
-            fail(error.line, format!("{error}, or convert it with `{command}`"))
-        })?;
+        let text = text::decode(bytes).map_err(|error| fail(error.line, error.to_string()))?;
         toml(path, &text)?
     };
     match one_key_two_values(&entries) {
@@ -101,12 +98,10 @@ fn is_backup(path: &Path) -> bool {
 
 /// Whether a file sets a known key, in either format. The name does not tell, because `krb5.conf` sets none.
 fn holds_settings(path: &Path) -> bool {
-    const BYTES_MAX: u64 = 1 << 20;
     // Opening a pipe would wait for its writer.
-    let is_small_file = fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() <= BYTES_MAX);
-    let Some(Ok(bytes)) = is_small_file.then(|| fs::read(path)) else { return false };
+    let Some(Ok(bytes)) = path.is_file().then(|| input::read_settings(path)) else { return false };
     let as_properties = properties::parse(&bytes).unwrap_or_default().into_iter().map(|it| it.key);
-    let as_toml = toml(path, &text::decode_or_latin1(&bytes)).unwrap_or_default();
+    let as_toml = toml(path, &text::decode(&bytes).unwrap_or_default()).unwrap_or_default();
     let mut names = as_properties.chain(as_toml.into_iter().map(|it| it.key));
     names.any(|name| keys::broker_key(&name).is_some())
 }
@@ -134,7 +129,8 @@ fn one_key_two_values(entries: &[Entry]) -> Option<LoadError> {
 
 /// Every entry of a TOML file, in its order.
 pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>> {
-    let mut reader = Reader { path, text, entries: Vec::new(), errors: Vec::new() };
+    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+    let mut reader = Reader { path, line_ends, entries: Vec::new(), errors: Vec::new() };
     match DeTable::parse(text) {
         Ok(table) => reader.table("", table.get_ref()),
         Err(error) => {
@@ -162,9 +158,10 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
     let Reader { mut entries, mut errors, .. } = reader;
     entries.cold_sort_by_key(|(at, _)| *at);
     let entries: Vec<Entry> = entries.into_iter().map(|(_, entry)| entry).collect();
-    for (i, entry) in entries.iter().enumerate() {
+    let mut seen = BTreeSet::new();
+    for entry in &entries {
         // TOML rejects duplicate keys, but does not see `"a.b"` and `a.b` as duplicates.
-        if entries[..i].iter().any(|other| other.key == entry.key) {
+        if !seen.insert(entry.key.clone()) {
             let message = format!("{} is set twice", entry.key);
             errors.push(LoadError::new(entry.origin.clone(), message));
         }
@@ -181,7 +178,8 @@ fn has_bare_value(text: &str, at: usize) -> bool {
 
 struct Reader<'a> {
     path: &'a Path,
-    text: &'a str,
+    /// The position of each line break.
+    line_ends: Vec<usize>,
     /// Each entry with the position of its value in the text.
     entries: Vec<(usize, Entry)>,
     errors: Vec<LoadError>,
@@ -222,8 +220,7 @@ impl Reader<'_> {
     }
 
     fn origin(&self, at: usize) -> Origin {
-        let before = &self.text.as_bytes()[..at.min(self.text.len())];
-        let line = 1 + before.iter().filter(|b| **b == b'\n').count();
+        let line = 1 + self.line_ends.partition_point(|end| *end < at);
         Origin::File { path: self.path.to_owned(), line }
     }
 }
@@ -298,11 +295,7 @@ mod tests {
         let said = rejected("kafka.conf", b"process.roles=broker,controller\n");
         assert!(said.starts_with("kafka.conf:1: ") && said.contains(".properties"), "{said}");
         let said = rejected("o.toml", b"\n# f\xfcr\n");
-        assert_eq!(
-            said,
-            "o.toml:2: this is not UTF-8; save the file as UTF-8, or convert it with \
-             `iconv -f WINDOWS-1252 -t UTF-8 o.toml`"
-        );
+        assert_eq!(said, "o.toml:2: this is not UTF-8; save the file as UTF-8");
         let said = rejected("a.properties", b"a=1\nlog.dirs=/data # disk 1\n");
         assert!(said.starts_with("a.properties:2: log.dirs = /data # disk 1: a comment"), "{said}");
         assert!(super::read(Path::new("a.properties"), b"log.dirs=/data \\# 1\n").is_ok());

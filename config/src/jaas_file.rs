@@ -3,8 +3,8 @@
 //! A listener uses the section `<listener>.KafkaServer`, or else `KafkaServer`. As in Kafka, a
 //! `sasl.jaas.config` for the listener and mechanism takes precedence over the file.
 
+use std::fmt;
 use std::path::PathBuf;
-use std::{fmt, fs};
 
 use lean::SortedMap;
 
@@ -12,7 +12,7 @@ use crate::jaas::{self, LoginModule};
 use crate::location::unescaped;
 use crate::providers::Variables;
 use crate::sasl::{MechanismKind, module_of};
-use crate::{file_kind, jvm, text};
+use crate::{input, jvm, text};
 
 /// Where a JAAS file is.
 pub(crate) struct JaasFile {
@@ -43,7 +43,7 @@ impl JaasFile {
         kind: MechanismKind,
         variables: &Variables,
     ) -> Result<String, String> {
-        let bytes = fs::read(&self.path).map_err(|error| format!("{self}: {error}"))?;
+        let bytes = input::read_settings(&self.path).map_err(|error| format!("{self}: {error}"))?;
         let sections = self.parse(&bytes)?;
         match sections.get(CLIENT).and_then(|section| merged(section, kind, variables)) {
             Some((module, true)) => Ok(module.line()),
@@ -56,9 +56,7 @@ impl JaasFile {
         &self,
         bytes: &[u8],
     ) -> Result<SortedMap<String, Vec<LoginModule>>, String> {
-        let checked = file_kind::check_jaas(&self.path, bytes);
-        checked.map_err(|other| format!("{self}: line {}: {other}", other.line))?;
-        let sections = jaas::parse_file(&text::decode_or_latin1(bytes));
+        let sections = jaas::parse_file(&text::decode_java(bytes));
         sections.map_err(|mistake| format!("{self}: {mistake}"))
     }
 }

@@ -68,7 +68,7 @@ impl ConfigBuilder {
     /// Reads a file: TOML, or Kafka's properties where its name ends in `.properties`.
     #[must_use]
     pub fn file(mut self, path: &Path) -> Self {
-        match std::fs::read(path) {
+        match crate::input::read_settings(path) {
             Ok(bytes) => self.entries(file::read(path, &bytes)),
             Err(error) => {
                 self.entries.push(Err(unreadable(path, &error)));
@@ -139,7 +139,7 @@ impl ConfigBuilder {
         self
     }
 
-    /// Builds the configuration, or returns all errors. Consistency between keys is checked last.
+    /// Builds the configuration, or returns the first errors. Consistency between keys is checked last.
     pub fn build(mut self) -> Result<Config, LoadErrors> {
         let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
         // Beside `process.roles` the key is left over from a migration, and Kafka ignores it.
@@ -153,7 +153,11 @@ impl ConfigBuilder {
                 .and_then(|text| take(&mut self.start, &entry, &text));
             taken.map_err(|message| LoadError::new(entry.origin, message))
         });
-        let errors: Vec<_> = outcomes.filter_map(Result::err).collect();
+        let mut errors: Vec<_> = outcomes.filter_map(Result::err).take(ERRORS_MAX + 1).collect();
+        if let Some(further) = errors.get_mut(ERRORS_MAX) {
+            let message = format!("only {ERRORS_MAX} mistakes are listed, and the next is here");
+            *further = LoadError::new(further.origin.clone(), message);
+        }
         if !errors.is_empty() {
             return Err(LoadErrors(errors));
         }
@@ -166,6 +170,8 @@ const UNSET_IF_EMPTY: [&str; 3] = [
     "rsm.config.storage.gcs.resumable.upload.chunk.size",
     "rsm.config.storage.azure.upload.block.size",
 ];
+/// The search for the key that was meant takes milliseconds for each unknown one.
+const ERRORS_MAX: usize = 20;
 const ZOOKEEPER: &str = "zookeeper.connect";
 const MISNAMED: &str = "the settings in this file are ignored, because its name ends neither in \
     .properties nor in .toml; rename it, or move it out of the folder";

@@ -40,9 +40,42 @@ pub struct WrongEscape {
     pub line: usize,
 }
 
+/// Why a file that was given as settings cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
+pub struct WrongLine {
+    /// The line, starting at 1.
+    pub line: usize,
+    why: String,
+}
+
+/// Like [`parse`], but rejects a file that does not begin with a setting. Java takes any file for
+/// properties, which would give an error for each line, and might print a private key.
+pub fn parse_settings(bytes: &[u8]) -> Result<Vec<Property>, WrongLine> {
+    let text = text::decode_java(bytes);
+    text::reject(&text, '\0')
+        .map_err(|it| WrongLine { line: it.line, why: NO_SETTING.to_owned() })?;
+    let mut lines = (1..).zip(text.lines().map(str::trim));
+    let first = lines.find(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
+    if let Some((line, _)) = first.filter(|(_, line)| !is_setting(line)) {
+        return Err(WrongLine { line, why: NO_SETTING.to_owned() });
+    }
+    parse(bytes).map_err(|it| WrongLine { line: it.line, why: it.to_string() })
+}
+
+/// Kafka's keys begin with a small letter, and any separator may follow them. Other names need `=` or `:`.
+fn is_setting(line: &str) -> bool {
+    let is_name = |key: &str| key.chars().all(|it| it.is_alphanumeric() || "._-".contains(it));
+    line.starts_with(|first: char| first.is_ascii_lowercase())
+        || line.split_once(['=', ':']).is_some_and(|(key, _)| is_name(key.trim_end()))
+}
+
+const NO_SETTING: &str = "this is no setting; name a properties file, which is text in UTF-8 or \
+    ISO-8859-1 with KEY=VALUE on each line";
+
 /// Every property of a file, in its order.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
-    let text = text::decode_or_latin1(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let text = text::decode_java(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let is_utf8 = std::str::from_utf8(bytes).is_ok();
     let mut properties = Vec::new();
     let mut is_after_secret = false;
@@ -220,6 +253,24 @@ mod tests {
         for value in ["/a,/b", " a #1\\", "f\u{fc}r\t\u{1f980}\r\n", "=:"] {
             let read = &parse(format!("key={}\n", escape(value)).as_bytes()).expect(value)[0];
             assert_eq!((&*read.value, read.like_comment, read.is_multibyte), (value, false, false));
+        }
+    }
+
+    #[test]
+    fn another_kind_of_file_is_rejected_by_line_without_its_content() {
+        for (bytes, line) in [
+            (&b"a\0=\0b\0"[..], 1),
+            (b"\xff\xfea\0\n\0b=1", 1),
+            (b"\x1f\x8b\x08", 1),
+            (b"\xfe\xed\xfe\xed", 1),
+            (b"\n-----BEGIN PRIVATE KEY-----\nzebra7", 2),
+            (b"# users\nKafkaClient {", 2),
+            (b"{\"node.id\": 1}", 1),
+        ] {
+            assert_eq!(parse_settings(bytes), Err(WrongLine { line, why: NO_SETTING.to_owned() }));
+        }
+        for text in ["ssl.keystore.key=\\\n-----BEGIN PRIVATE KEY-----", "acks all", "Own: 1", ""] {
+            parse_settings(text.as_bytes()).expect(text);
         }
     }
 

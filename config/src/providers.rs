@@ -9,15 +9,15 @@
 //! References are resolved only in static settings. Otherwise a client that may alter configs could
 //! read the node's files.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use lean::SortedMap;
 
 use crate::error::LoadError;
 use crate::file::Entry;
 use crate::keys::Settings;
-use crate::{properties, text};
+use crate::{input, properties, text};
 
 /// The providers that come with Kafka.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +46,13 @@ enum Missing {
     Variable,
     #[error("cannot read its file: {0}")]
     File(io::ErrorKind),
+    #[error(
+        "its file is longer than the limit of {} bytes; check the path",
+        input::SETTINGS_BYTES_MAX
+    )]
+    TooLarge,
+    #[error("line {0} of its file is not UTF-8; save the file as UTF-8")]
+    NotText(usize),
     #[error("in line {0} of its file \\u needs four hex digits")]
     HexDigits(usize),
     #[error("its file has no such key")]
@@ -131,14 +138,20 @@ impl Provider {
     /// Reads the referenced value. A missing key is an error here. Kafka would keep the reference
     /// unchanged, which would make it the password.
     fn read(self, place: &str, variables: &Variables) -> Result<String, Missing> {
-        let read = |path: &Path| fs::read(path).map_err(|error| Missing::File(error.kind()));
+        let read = |path: &Path| {
+            input::read_settings(path).map_err(|error| match error.kind() {
+                io::ErrorKind::FileTooLarge => Missing::TooLarge,
+                kind => Missing::File(kind),
+            })
+        };
         match (self, place.split_once(':')) {
             (Self::Environment, _) => {
                 let value = variables.get(place.trim_start_matches(':')).cloned();
                 value.ok_or(Missing::Variable)
             }
             (Self::Directory, Some((path, name))) => {
-                let text = text::decode_or_latin1(&read(&Path::new(path).join(name))?);
+                let text = text::decode(&read(&Path::new(path).join(name))?)
+                    .map_err(|wrong| Missing::NotText(wrong.line))?;
                 // Blank lines at the end are dropped, but spaces may belong to the last line's text.
                 let end = text.trim_end().len();
                 let end = text[end..].find(['\r', '\n']).map_or(text.len(), |at| end + at);
@@ -160,6 +173,8 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::Config;
 

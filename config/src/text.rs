@@ -1,5 +1,6 @@
-//! Decodes text files as editors save them: with or without a byte order mark, and sometimes in
-//! UTF-16.
+//! Turns the bytes of a file into text, and keeps long text out of messages.
+
+use encoding_rs::UTF_8;
 
 /// Why the bytes of a file are not text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -9,42 +10,48 @@ pub struct NotTextError {
     pub line: usize,
 }
 
-/// Decodes a file and drops its byte order mark. UTF-16 is recognized by its mark.
+/// Decodes UTF-8, or the encoding that a byte order mark names.
 pub fn decode(bytes: &[u8]) -> Result<String, NotTextError> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+    let (text, _, has_errors) = UTF_8.decode(bytes);
+    reject(&text, if has_errors { char::REPLACEMENT_CHARACTER } else { '\0' })?;
+    Ok(text.into_owned())
+}
+
+/// Decodes a file of Java's, such as properties. If it is not UTF-8, it is ISO-8859-1.
+#[must_use]
+pub fn decode_java(bytes: &[u8]) -> String {
+    match UTF_8.decode(bytes) {
+        (text, _, false) => text.into_owned(),
         _ => {
-            let bytes = bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes);
-            let text = std::str::from_utf8(bytes);
-            text.map(str::to_owned).map_err(|error| at(&bytes[..error.valid_up_to()]))
+            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+            encoding_rs::mem::decode_latin1(bytes).into_owned()
         }
     }
 }
 
-/// Like [`decode`], but falls back to ISO-8859-1 for invalid UTF-8, as Java does for properties
-/// files.
-#[must_use]
-pub fn decode_or_latin1(bytes: &[u8]) -> String {
-    let rest = bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes);
-    decode(bytes).unwrap_or_else(|_| rest.iter().map(|&byte| char::from(byte)).collect())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotTextError> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    let mut text = String::new();
-    for letter in char::decode_utf16(units.iter().map(|pair| unit(*pair))) {
-        text.push(letter.map_err(|_| at(text.as_bytes()))?);
+/// Fails at the first line that has this character, which no text has.
+pub(crate) fn reject(text: &str, wrong: char) -> Result<(), NotTextError> {
+    match text.split('\n').position(|line| line.contains(wrong)) {
+        Some(before) => Err(NotTextError { line: before + 1 }),
+        None => Ok(()),
     }
-    if rest.is_empty() { Ok(text) } else { Err(at(text.as_bytes())) }
 }
 
-/// The error for the line on which decoding stopped. `read` is the part that was decoded.
-fn at(read: &[u8]) -> NotTextError {
-    NotTextError { line: 1 + read.iter().filter(|byte| **byte == b'\n').count() }
+/// Leaves out the middle of a message that quotes a huge input. Its start names the place, and its end
+/// the remedy.
+#[must_use]
+pub fn shortened(message: String) -> String {
+    if message.len() <= MESSAGE_BYTES_MAX {
+        return message;
+    }
+    let head = message.floor_char_boundary(KEPT_BYTES);
+    let tail = message.ceil_char_boundary(message.len() - KEPT_BYTES);
+    format!("{}[{} bytes are left out]{}", &message[..head], tail - head, &message[tail..])
 }
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const MESSAGE_BYTES_MAX: usize = 2_000;
+/// What stays of each end of a longer message.
+const KEPT_BYTES: usize = 300;
 
 #[cfg(test)]
 mod tests {
@@ -61,9 +68,16 @@ mod tests {
     fn other_encodings_are_rejected_by_line_or_taken_for_latin1() {
         assert_eq!(decode(b"a\nf\xfcr"), Err(NotTextError { line: 2 }));
         assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(NotTextError { line: 2 }));
-        assert_eq!(decode_or_latin1(b"f\xfcr"), "f\u{fc}r");
+        assert_eq!(decode(b"a\0b\0"), Err(NotTextError { line: 1 }));
+        assert_eq!(decode_java(b"f\xfcr"), "f\u{fc}r");
         // An editor has added a UTF-8 byte order mark to a file that was saved as ISO-8859-1.
-        assert_eq!(decode_or_latin1(b"\xef\xbb\xbff\xfcr"), "f\u{fc}r");
-        assert_eq!(decode_or_latin1("f\u{fc}r".as_bytes()), "f\u{fc}r");
+        assert_eq!(decode_java(b"\xef\xbb\xbff\xfcr"), "f\u{fc}r");
+        assert_eq!(decode_java("f\u{fc}r".as_bytes()), "f\u{fc}r");
+    }
+
+    #[test]
+    fn a_long_message_keeps_its_ends() {
+        let short = shortened(format!("key = x{}: remove it", "\u{fc}".repeat(500_000)));
+        assert!(short.starts_with("key = ") && short.ends_with(": remove it") && short.len() < 700);
     }
 }

@@ -146,7 +146,8 @@ impl Service {
             Self::S3(it) => (&s3::FIELDS, it.profile.as_deref(), s3::credentials_in),
             Self::Azure { .. } => (&azure::FILE_FIELDS, None, azure::credentials_in),
             Self::Gcs => {
-                let json = crate::text::decode_or_latin1(content);
+                let json =
+                    crate::text::decode(content).map_err(|it| format!("line {}: {it}", it.line))?;
                 return Ok((Credentials::Json(json.into()), Vec::new()));
             }
         };

@@ -389,7 +389,10 @@ pub fn execute(command: Command) -> Result<()> {
 fn merge(files: &[PathBuf]) -> Result<()> {
     let texts: Result<Vec<_>> = files
         .iter()
-        .map(|path| std::fs::read(path).with_context(|| path.display().to_string()))
+        .map(|path| {
+            config::input::read(path, config::input::DATA_BYTES_MAX)
+                .with_context(|| path.display().to_string())
+        })
         .collect();
     let texts = texts?;
     for warning in hlog::warnings(files, &texts)? {

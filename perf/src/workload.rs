@@ -357,16 +357,22 @@ impl Workload {
         if let Some(text) = builtin(name_or_path) {
             return Self::parse(name_or_path, text);
         }
-        let text = std::fs::read_to_string(path).with_context(|| {
-            format!("{name_or_path} is neither a workload of this program (perf list) nor a file")
-        })?;
+        ensure!(
+            path.exists(),
+            "{name_or_path} is neither a workload of this program (perf list) nor a file"
+        );
+        let text = config::input::read_text(path)
+            .with_context(|| format!("{name_or_path} cannot be read"))?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         Self::parse(&name, &text)
     }
 
     /// Parses and validates the text of a workload file.
     pub fn parse(name: &str, text: &str) -> Result<Self> {
-        let mut workload = variant::read(text).with_context(|| format!("workload {name}"))?;
+        // TOML's errors quote their line.
+        let short = |error| anyhow::Error::msg(config::text::shortened(format!("{error:#}")));
+        let mut workload =
+            variant::read(text).map_err(short).with_context(|| format!("workload {name}"))?;
         name.clone_into(&mut workload.name);
         workload.check().with_context(|| format!("workload {name}"))?;
         Ok(workload)

@@ -1,8 +1,10 @@
 //! Sends lines of input as records.
 
 use std::io::{self, BufRead, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::thread;
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -100,10 +102,9 @@ fn json_text(line: &[u8]) -> Option<&[u8]> {
 /// Names the way of saving a file that makes this line invalid, and the remedy.
 pub(crate) fn why_not_json(line: &[u8]) -> &'static str {
     match line.trim_ascii() {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
-            "it is UTF-16 or UTF-32; save the file as UTF-8"
+        text if std::str::from_utf8(text).is_err() || text.contains(&0) => {
+            "it is not UTF-8; save the file as UTF-8"
         }
-        text if std::str::from_utf8(text).is_err() => "it is not UTF-8; save the file as UTF-8",
         text if text.contains(&b'\r') => {
             "its lines end with CR alone; save the file with LF or CRLF"
         }
@@ -190,16 +191,18 @@ pub(crate) fn send_parsed(
         let Some(line) = json_text(line) else { return Ok(()) };
         let content = match parse(line) {
             Ok(content) => content,
-            Err(error) => {
-                producer.flush()?;
-                let sent =
-                    if number == 1 { "nothing was" } else { "only the lines before it were" };
-                return Err(error.context(format!("line {number} is invalid, and {sent} sent")));
-            }
+            Err(error) => return stop_at(producer, number, error),
         };
         let (key, value) = (content.key.as_deref(), content.value.as_deref());
         push(producer, pace, Line { key, value, headers: content.header_slices() })
     })
+}
+
+/// Sends the lines before an invalid one, and fails.
+fn stop_at(producer: &mut Producer, number: u64, error: anyhow::Error) -> Result<()> {
+    producer.flush()?;
+    let sent = if number == 1 { "nothing was" } else { "only the lines before it were" };
+    Err(error.context(format!("line {number} is invalid, and {sent} sent")))
 }
 
 fn push(producer: &mut Producer, pace: Pace<'_>, line: Line<'_>) -> Result<()> {
@@ -217,7 +220,8 @@ fn push_lines(
     pace: Pace<'_>,
     push_line: &mut PushLine<'_>,
 ) -> Result<()> {
-    let lines = lines(input);
+    let bytes_ahead = Arc::new(AtomicUsize::new(0));
+    let (lines, reader) = lines(input, Arc::clone(&bytes_ahead));
     let mut shown = Instant::now();
     for number in 1.. {
         let line = match lines.recv_timeout(pace.linger) {
@@ -231,7 +235,15 @@ fn push_lines(
             }
             Err(RecvTimeoutError::Disconnected) => break,
         };
-        let line = line.context("can't read the input")?;
+        let line = match line {
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+                return stop_at(producer, number, error.into());
+            }
+            line => line.context("can't read the input")?,
+        };
+        if bytes_ahead.fetch_sub(line.len(), Ordering::SeqCst) > BYTES_AHEAD {
+            reader.unpark();
+        }
         push_line(producer, number, &line)?;
         if pace.linger.is_zero() {
             producer.flush()?;
@@ -244,34 +256,27 @@ fn push_lines(
     producer.flush()
 }
 
-/// Reads lines on a separate thread, so that the sender can detect a pause in the input.
-fn lines(mut input: Box<dyn BufRead + Send>) -> Receiver<io::Result<Vec<u8>>> {
+/// Reads lines on a separate thread, so that the sender can detect a pause in the input. The thread is
+/// parked while the lines that wait have more than [`BYTES_AHEAD`].
+fn lines(
+    mut input: Box<dyn BufRead + Send>,
+    bytes_ahead: Arc<AtomicUsize>,
+) -> (Receiver<io::Result<Vec<u8>>>, Thread) {
     let (sender, receiver) = mpsc::sync_channel(LINES_AHEAD);
-    thread::spawn(move || {
-        loop {
-            let mut line = Vec::new();
-            let read = input.read_until(b'\n', &mut line);
-            if line.last() == Some(&b'\n') {
-                line.pop();
-                if line.last() == Some(&b'\r') {
-                    line.pop();
-                }
-            }
-            let sent = match read {
-                Ok(0) => return,
-                Ok(_) => sender.send(Ok(line)),
-                Err(e) => {
-                    // The receiver may already have stopped because of its own error.
-                    let _ = sender.send(Err(e));
-                    return;
-                }
-            };
-            if sent.is_err() {
+    let reader = thread::spawn(move || {
+        while let Some(line) = config::input::read_line(&mut input, LINE_BYTES_MAX).transpose() {
+            let is_last = line.is_err();
+            bytes_ahead.fetch_add(line.as_ref().map_or(0, Vec::len), Ordering::SeqCst);
+            // The receiver may already have stopped because of its own error.
+            if sender.send(line).is_err() || is_last {
                 return;
+            }
+            while bytes_ahead.load(Ordering::SeqCst) > BYTES_AHEAD {
+                thread::park();
             }
         }
     });
-    receiver
+    (receiver, reader.thread().clone())
 }
 
 /// Returns `None` if the text equals the null marker.
@@ -294,6 +299,10 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 /// How many lines are read ahead: enough to fill batches while one is in flight.
 const LINES_AHEAD: usize = 16 * 1024;
+const BYTES_AHEAD: usize = 64 << 20;
+
+/// This is more than a broker takes in one request by default.
+const LINE_BYTES_MAX: u64 = 128 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -335,8 +344,8 @@ mod tests {
     #[test]
     fn other_forms_of_json_are_named() {
         let cases: [(&[u8], &str); 8] = [
-            (b"\xff\xfe{\0}\0", "UTF-16"),
-            (b"{\0}\0", "UTF-16"),
+            (b"\xff\xfe{\0}\0", "not UTF-8"),
+            (b"{\0}\0", "not UTF-8"),
             (b"{\"value\":\"f\xfcr\"}", "not UTF-8"),
             (b"{}\r{}", "CR alone"),
             (b"[", "an array"),

@@ -38,7 +38,8 @@ impl Plans {
 
 /// Reads a plan file, which must have at least one row.
 pub fn read(path: &Path) -> Result<Plans> {
-    let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = config::input::read(path, config::input::PLAN_BYTES_MAX)
+        .with_context(|| format!("can't read {}", path.display()))?;
     let at = |line: u64| format!("{}, line {line}", path.display());
     let text = config::text::decode(&bytes).map_err(|error| {
         let line = error.line as u64;

@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::os::fd::AsRawFd;
 
 use anyhow::{Context, Result, ensure};
+use config::input::{SETTINGS_BYTES_MAX, read_line};
 use security::client::PASSWORD;
 
 /// The login password of a user, from the environment or else from a prompt.
@@ -46,9 +47,10 @@ fn typed(question: &str) -> Result<String> {
 }
 
 fn line(input: &mut impl BufRead) -> Result<String> {
-    let mut line = String::new();
-    input.read_line(&mut line).context("the password is not valid UTF-8")?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    let line = read_line(input, SETTINGS_BYTES_MAX).context("can't read the password")?;
+    let line =
+        String::from_utf8(line.unwrap_or_default()).context("the password is not valid UTF-8")?;
+    Ok(line.trim_end_matches('\r').to_owned())
 }
 
 /// Turns off the terminal's echo until it is dropped.

@@ -259,7 +259,7 @@ pub(crate) fn dated(batch: &BatchView<'_>) -> &'static str {
 }
 
 fn dump_producers(path: &Path) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = crate::read(path)?;
     for p in engine::producer::snapshot::decode(&bytes)? {
         println!("{p:?}");
     }
@@ -267,7 +267,7 @@ fn dump_producers(path: &Path) -> Result<()> {
 }
 
 fn dump_aborted(path: &Path) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = crate::read(path)?;
     for entry in TxnIndex::decode(&bytes, Offset(base_offset(path)?))?.entries() {
         println!("{entry:?}");
     }
@@ -275,7 +275,7 @@ fn dump_aborted(path: &Path) -> Result<()> {
 }
 
 fn dump_remote_segments(path: &Path) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = crate::read(path)?;
     match tier::of_catalog(&bytes) {
         Ok(lines) => lines.iter().for_each(|line| println!("{line}")),
         Err(error) => println!("Unusable, so the broker reads __remote_log_metadata: {error:#}"),
@@ -284,7 +284,7 @@ fn dump_remote_segments(path: &Path) -> Result<()> {
 }
 
 fn dump_text(path: &Path) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = crate::read(path)?;
     match std::str::from_utf8(&bytes) {
         Ok(text) if !text.contains('\0') => {
             print!("{text}");

@@ -1,10 +1,9 @@
 //! `odradek log dump --json`: one line of JSON for each batch, record or entry, so that a file of any
 //! size can be piped. Each line names its `file`, and its `kind`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use client::batches::open;
 use engine::batch::{BatchView, Record, Records};
 use engine::compress::{Codec, Codecs};
@@ -31,7 +30,7 @@ pub fn run(paths: &[PathBuf], options: DumpOptions) -> Result<()> {
 }
 
 fn of_file(path: &Path, options: DumpOptions, out: &mut Out<'_>) -> Result<()> {
-    let read = || fs::read(path).with_context(|| format!("can't read {}", path.display()));
+    let read = || crate::read(path);
     match extension(path) {
         _ if dump::has_batches(path) => return of_batches(path, options, out),
         _ if path.ends_with(dump::REMOTE_SEGMENTS) => match tier::of_catalog(&read()?) {

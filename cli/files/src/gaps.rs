@@ -78,7 +78,7 @@ fn cleaned_through(dir: &Path) -> Option<i64> {
     let root = dir.parent().filter(|root| root.join(".kafka_cleanshutdown").exists())?;
     let (topic, partition) = dir.file_name()?.to_str()?.rsplit_once('-')?;
     let key = (topic.to_owned(), partition.parse().ok()?);
-    let bytes = fs::read(root.join(OffsetFile::Cleaner.name())).unwrap_or_default();
+    let bytes = crate::read(&root.join(OffsetFile::Cleaner.name())).unwrap_or_default();
     if bytes.is_empty() {
         return Some(0);
     }

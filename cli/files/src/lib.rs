@@ -11,3 +11,12 @@ pub mod records;
 pub mod segment;
 mod tier;
 pub mod verify;
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let bytes = config::input::read(path, config::input::DATA_BYTES_MAX);
+    bytes.with_context(|| format!("can't read {}", path.display()))
+}

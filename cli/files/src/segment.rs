@@ -1,6 +1,6 @@
 //! Reads the files of a partition directory, Kafka's or ours.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -170,7 +170,7 @@ pub fn read_time_index(path: &Path) -> Result<Vec<TimeEntry>> {
 }
 
 fn entries<const N: usize>(path: &Path) -> Result<Vec<[u8; N]>> {
-    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    let bytes = crate::read(path)?;
     if bytes.len() % N != 0 {
         bail!("{}: {} bytes are not whole entries of {N}", path.display(), bytes.len());
     }
@@ -197,6 +197,8 @@ pub fn extension(path: &Path) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
     use engine::ids::Offset;
 

@@ -29,8 +29,8 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let Some(path) = &options.offset_json_file else {
         return Err("Missing required argument \"[offset-json-file]\"".into());
     };
-    let bytes =
-        std::fs::read(path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
+    let bytes = config::input::read(path, config::input::PLAN_BYTES_MAX)
+        .map_err(|error| format!("can't read {}: {error}", path.display()))?;
     let text = config::text::decode(&bytes)
         .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
     let before = offsets(&text)?;

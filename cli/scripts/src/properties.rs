@@ -47,15 +47,14 @@ impl Properties {
 
     /// Reads a file as Java's `Properties` does; see [`config::properties`].
     pub(super) fn read_file(&mut self, path: &Path) -> Result<(), Failed> {
-        let bytes = std::fs::read(path)
+        let bytes = config::input::read_settings(path)
             .map_err(|error| format!("can't read {}: {error}", path.display()))?;
-        config::file_kind::check_settings(path, &bytes)
-            .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
-        let properties = config::properties::parse(&bytes)
+        let properties = config::properties::parse_settings(&bytes)
             .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
         for it in &properties {
             let key = if it.may_continue_secret { secret::AFTER_SECRET } else { &redact(&it.key) };
-            self.shown.insert(it.key.clone(), format!("{}:{}: {key}", path.display(), it.line));
+            let shown = config::text::shortened(format!("{}:{}: {key}", path.display(), it.line));
+            self.shown.insert(it.key.clone(), shown);
             if CRITICAL.iter().any(|name| config::keys::is_typo_of(name, &it.key)) {
                 continue;
             }

@@ -175,8 +175,10 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// A file's text, or `None` if the file does not exist.
 pub(super) fn read(file: &Path) -> Result<Option<String>> {
-    match fs::read_to_string(file) {
-        Ok(text) => Ok(Some(text)),
+    match config::input::read(file, config::input::DATA_BYTES_MAX) {
+        Ok(bytes) => String::from_utf8(bytes)
+            .map(Some)
+            .with_context(|| format!("can't read {}", file.display())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("can't read {}", file.display())),
     }

@@ -212,7 +212,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
-    ("cli/files", &["client", "engine", "operations", "wire"]),
+    ("cli/files", &["client", "config", "engine", "operations", "wire"]),
     (
         "cli/commands",
         &["client", "config", "engine", "files", "operations", "replication", "security", "wire"],

@@ -1,7 +1,5 @@
 //! Applies the sections of a JAAS file to the listeners.
 
-use std::fs;
-
 use super::{Target, error_of};
 use crate::error::LoadError;
 use crate::jaas_file::{JaasFile, UNSET, merged};
@@ -20,7 +18,7 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
     }
     // It is not known yet whether GSSAPI is offered, so its problems are only noted as hints.
     let is_only_for_gssapi = lacking.iter().all(|(_, kind)| *kind == MechanismKind::Gssapi);
-    let bytes = match fs::read(&file.path) {
+    let bytes = match crate::input::read_settings(&file.path) {
         Ok(bytes) => bytes,
         Err(error) => {
             target.notes.idle.insert(file.variable.to_owned(), UNREAD);

@@ -356,3 +356,22 @@ fn a_reserved_cpu_cannot_have_a_core() {
     assert_eq!(with("cores.cpus=1-3").build().expect("valid").reserved_cpus(), [0, 4]);
     assert!(rejected(with("cores.cpus=1-4")).contains("CPU 4 is also in cores.cpus = 1-4"));
 }
+
+#[test]
+fn huge_files_get_short_errors() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let errors = |name: &str, text: String| {
+        let path = folder.path().join(name);
+        std::fs::write(&path, text).expect("writable");
+        Config::builder().file(&path).build().expect_err(name).0
+    };
+    for name in ["many.toml", "many.properties"] {
+        let found = errors(name, (0..3_000).map(|nth| format!("key{nth}=1\n")).collect());
+        let last = found.last().expect("an error").to_string();
+        assert!(found.len() == 21 && last.contains(":21: only 20 mistakes"), "{last}");
+    }
+    let found = errors("long.properties", format!("node.id={}", "x".repeat(100_000)));
+    assert!(found[0].message.starts_with("node.id = x") && found[0].message.len() < 1_000);
+    let found = errors("large.toml", "#".repeat((4 << 20) + 1));
+    assert!(found[0].message.contains("it has 4194305 bytes, but the limit is 4194304"));
+}

@@ -226,10 +226,8 @@ fn drop_keys_of_other_tools(
 }
 
 fn lines(content: &[u8]) -> Result<Vec<Line>, String> {
-    let text = text::decode_or_latin1(content).replace("\r\n", "\n").replace('\r', "\n");
-    if text.contains('\0') {
-        return Err("it is not text in UTF-8; save it as UTF-8".to_owned());
-    }
+    let text = text::decode_java(content).replace("\r\n", "\n").replace('\r', "\n");
+    text::reject(&text, '\0').map_err(|it| format!("line {}: {it}", it.line))?;
     if text.trim_start().starts_with('{') {
         return Err("it is JSON; write one KEY=VALUE on each line".to_owned());
     }

@@ -36,7 +36,8 @@ pub(super) fn is_file(name: &str) -> bool {
 /// so the broker must not get its directories, its addresses, its cluster, its store or its secrets.
 pub(super) fn read(path: &Path) -> Result<Vec<String>> {
     let shown = path.display();
-    let bytes = std::fs::read(path).map_err(|error| anyhow!("{shown} cannot be read: {error}"))?;
+    let bytes = config::input::read_settings(path)
+        .map_err(|error| anyhow!("{shown} cannot be read: {error}"))?;
     let mut pairs = Vec::new();
     if config::is_properties(path) {
         let found = config::properties::parse(&bytes);
@@ -46,7 +47,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<String>> {
             found.into_iter().filter(|it| it.key.contains('.')).map(|it| (it.key, it.value)),
         );
     } else {
-        let text = config::text::decode_or_latin1(&bytes);
+        let text = config::text::decode(&bytes)
+            .map_err(|error| anyhow!("{shown}:{}: {error}", error.line))?;
         // The error's own text quotes the line, which may hold a secret.
         let table = text.parse::<Table>().map_err(|error| {
             let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();

@@ -6,8 +6,6 @@ mod keys;
 #[cfg(test)]
 mod tests;
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -191,14 +189,14 @@ fn payload_file(name: Option<String>, workload: &Path, record: Bytes) -> Result<
     let path = path.with_context(|| {
         format!("{name} is neither in the current folder nor in the one above the workload's")
     })?;
-    let bytes = read(path, SIZE_MAX)?;
+    let bytes = config::input::read(path, SIZE_MAX).with_context(|| unreadable(path))?;
     let (found, wanted) = (bytes.len(), record.len());
     ensure!(found == wanted, "{name} has {found} bytes, but messageSize is {wanted}");
     Ok(bytes)
 }
 
 fn read_text(path: &Path) -> Result<String> {
-    let text = config::text::decode_or_latin1(&read(path, TEXT_BYTES_MAX)?);
+    let text = config::input::read_text(path).with_context(|| unreadable(path))?;
     // In YAML, a carriage return alone ends a line too.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Every key of a driver has a default, so an empty one would silently measure another load.
@@ -206,12 +204,8 @@ fn read_text(path: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
-    let length = read.with_context(|| format!("{} cannot be read", path.display()))?;
-    ensure!(length as u64 <= bytes_max, "{} is longer than {}", path.display(), Bytes(bytes_max));
-    Ok(bytes)
+fn unreadable(path: &Path) -> String {
+    format!("{} cannot be read", path.display())
 }
 
 /// For each `keyDistributor`: the number of keys, and whether they are used in turn.
@@ -231,4 +225,3 @@ const MINUTES_MAX: u64 = 240;
 /// Kafka's default of `socket.request.max.bytes`.
 const SIZE_MAX: u64 = 100 << 20;
 const POOL_BYTES_MAX: u64 = 1 << 30;
-const TEXT_BYTES_MAX: u64 = 1 << 20;

@@ -183,7 +183,7 @@ mod tests {
     fn an_invalid_line_is_explained() {
         for (has_envelope, line, why) in [
             (false, r#"k:{"amount":"x"}"#, "amount"),
-            (false, "{\0}\0", "UTF-16"),
+            (false, "{\0}\0", "not UTF-8"),
             (false, "anna", "needs quotes"),
             (false, "{", "one object on each line"),
             (true, r#"{"amount":7}"#, "the member value"),

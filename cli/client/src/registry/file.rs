@@ -1,10 +1,10 @@
 //! Reads a schema from a file as people save it.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use config::input;
 use registry_formats::Format;
 use registry_formats::json::Json;
 
@@ -16,14 +16,11 @@ pub fn read_definition(
     format: Option<&str>,
     references: &[String],
 ) -> Result<Definition> {
-    let mut bytes = Vec::new();
-    let mut read =
-        |input: &mut dyn Read| Read::take(input, FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    let (place, outcome) = match path == Path::new("-") {
-        true => ("standard input".to_owned(), read(&mut io::stdin())),
-        false => (path.display().to_string(), File::open(path).and_then(|mut it| read(&mut it))),
+    let (place, bytes) = match path == Path::new("-") {
+        true => ("standard input".to_owned(), input::read_all(&mut io::stdin(), FILE_BYTES_MAX)),
+        false => (path.display().to_string(), input::read(path, FILE_BYTES_MAX)),
     };
-    outcome.with_context(|| format!("can't read {place}"))?;
+    let bytes = bytes.with_context(|| format!("can't read {place}"))?;
     let extension = path.extension().unwrap_or_default().to_string_lossy();
     let format = match (format, &*extension.to_ascii_lowercase()) {
         (Some(name), _) => Format::from_name(&name.to_ascii_uppercase()),
@@ -46,7 +43,6 @@ fn definition(bytes: &[u8], format: Option<Format>) -> Result<Definition> {
         !bytes.starts_with(b"Obj\x01"),
         "it holds Avro data; extract its schema with `avro-tools getschema`"
     );
-    ensure!(bytes.len() <= FILE_BYTES_MAX, "it is larger than {FILE_BYTES_MAX} bytes");
     let text = config::text::decode(bytes).map_err(|why| anyhow!("line {}: {why}", why.line))?;
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     ensure!(!text.trim().is_empty(), "it is empty");
@@ -111,7 +107,7 @@ fn reference(text: &str) -> Result<Reference> {
 }
 
 /// More than any registry accepts, so that only a wrong file fails here.
-const FILE_BYTES_MAX: usize = 16 << 20;
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -103,7 +103,7 @@ impl SignOnArgs {
     /// An option with the secret itself would show it in the list of processes.
     pub fn client_secret(&self) -> Result<Option<Secret>> {
         let Some(path) = &self.oidc_client_secret_file else { return Ok(None) };
-        let text = std::fs::read_to_string(path)
+        let text = config::input::read_text(path)
             .with_context(|| format!("cannot read the client's secret from {}", path.display()))?;
         ensure!(
             text.trim().lines().count() == 1,

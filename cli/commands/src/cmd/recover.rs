@@ -33,7 +33,8 @@ pub(crate) struct Recovered {
 pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let holds_log = root.join(LOG).is_dir();
     let (shown, strays) = (root.display(), stray_advice(root));
-    let pointer = fs::read(root.join(MetadataPointer::FILE)).ok().filter(|_| !holds_log);
+    let pointer =
+        config::input::read_settings(root.join(MetadataPointer::FILE)).ok().filter(|_| !holds_log);
     if let Some(pointer) = pointer.as_deref().and_then(MetadataPointer::decode) {
         bail!("{shown} has no {LOG}: name the node's metadata.log.dir, {}", pointer.path.display());
     }
@@ -45,7 +46,7 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
         lock => lock.with_context(|| format!("cannot lock {shown}"))?,
     };
     let file = root.join(MetaProperties::FILE);
-    let meta = MetaProperties::decode(&file, &fs::read(&file)?)?;
+    let meta = MetaProperties::decode(&file, &config::input::read_settings(&file)?)?;
     let directory = meta.directory_id.with_context(|| {
         format!("{} has no directory.id: start the node once with a majority", file.display())
     })?;
@@ -54,14 +55,17 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     for entry in fs::read_dir(&dir)? {
         names.extend(entry?.file_name().into_string());
     }
-    let metadata = Metadata::read(&dir, names, &|path| fs::read(path)).map_err(Error::msg)?;
+    let metadata = Metadata::read(&dir, names, &|path| {
+        config::input::read(path, config::input::DATA_BYTES_MAX)
+    })
+    .map_err(Error::msg)?;
     let end = metadata.end;
     ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     let snapshot = metadata.snapshot(BrokerId(meta.node_id), directory, now_ms);
     let (id, bytes) = snapshot.map_err(Error::msg)?;
-    let state = fs::read_to_string(dir.join(QUORUM_STATE)).unwrap_or_default();
+    let state = config::input::read_text(dir.join(QUORUM_STATE)).unwrap_or_default();
     let state = metadata.election_state(&state).map_err(Error::msg)?;
     // The epoch permits other nodes to give up metadata, so it must not outlive a crash without the snapshot.
     let file = replace(&dir, &id.to_string(), &bytes)?;

@@ -8,9 +8,9 @@ mod scram;
 mod voters;
 
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::{fs, io};
 
 use base64::Engine as _;
 use base64::alphabet::Alphabet;
@@ -84,7 +84,7 @@ fn directories(config: &Config) -> SortedSet<PathBuf> {
 /// A directory's `meta.properties`; `None` if it is not formatted.
 fn read_meta(dir: &Path) -> io::Result<Option<MetaProperties>> {
     let file = dir.join(MetaProperties::FILE);
-    match fs::read(&file) {
+    match config::input::read_settings(&file) {
         Ok(bytes) => MetaProperties::decode(&file, &bytes).map(Some).map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),

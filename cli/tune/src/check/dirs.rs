@@ -1,9 +1,9 @@
 //! Examines the data directories: access, identity, space, file system, direct I/O and the time of a sync.
 
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
 use config::Config;
 use config::hardware::disk::Disk;
@@ -65,7 +65,7 @@ fn see(path: &Path) -> Seen {
         format!("{} is not a directory; name another path in log.dirs", existing.display())
     });
     let file = path.join(MetaProperties::FILE);
-    let meta = match fs::read(&file) {
+    let meta = match config::input::read_settings(&file) {
         Ok(bytes) => Some(MetaProperties::decode(&file, &bytes).map_err(|it| it.to_string())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => Some(Err(format!("{} cannot be read: {error}", file.display()))),

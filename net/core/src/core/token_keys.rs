@@ -197,7 +197,7 @@ impl TokenKeys {
         let (bytes, place, changed) = match &self.settings.keys {
             JwksLocation::File(path) => {
                 let changed = changed(path);
-                let bytes = fs::read(path).map_err(|error| error.to_string());
+                let bytes = config::input::read_settings(path).map_err(|error| error.to_string());
                 (bytes, path.display().to_string(), changed)
             }
             JwksLocation::Url { url, .. } => (fetch(url, &self.security), redact_url(url), None),

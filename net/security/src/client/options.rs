@@ -1,7 +1,6 @@
 //! The security options of commands: given directly, or in a file with Kafka client properties.
 
 use std::fmt::Display;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -142,10 +141,9 @@ type Properties = (SortedMap<String, String>, SortedMap<String, usize>);
 
 fn properties(path: &Path) -> Result<Properties, String> {
     let place = path.display();
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {place}: {error}"))?;
-    config::file_kind::check_settings(path, &bytes)
-        .map_err(|error| format!("{place}, line {}: {error}", error.line))?;
-    let pairs = config::properties::parse(&bytes)
+    let bytes = config::input::read_settings(path)
+        .map_err(|error| format!("cannot read {place}: {error}"))?;
+    let pairs = config::properties::parse_settings(&bytes)
         .map_err(|error| format!("{place}, line {}: {error}", error.line))?;
     let lines = pairs.iter().map(|pair| (pair.key.clone(), pair.line)).collect();
     let mut pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
@@ -158,6 +156,8 @@ pub const PASSWORD: &str = "ODRADEK_PASSWORD";
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

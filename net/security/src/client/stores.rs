@@ -1,8 +1,5 @@
 //! Loads key and trust stores from where the configuration has them. These functions block.
 
-use std::fs::File;
-use std::io::Read as _;
-
 use config::tls::StoreLocation;
 use rustls::pki_types::CertificateDer;
 
@@ -51,11 +48,8 @@ fn load<T>(
     if name.contains("--BEGIN") {
         return Err(format!("a store's location is PEM text, not a path; use {inline_keys}"));
     }
-    let mut bytes = Vec::new();
-    let len = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if len.map_err(|error| format!("cannot read {name}: {error}"))? as u64 > BYTES_MAX {
-        return Err(format!("{name}: a store has at most {BYTES_MAX} bytes; check the path"));
-    }
+    let bytes = config::input::read(path, BYTES_MAX)
+        .map_err(|error| format!("cannot read {name}: {error}"))?;
     read(&bytes, password).map_err(|error| format!("{name}: {error}"))
 }
 

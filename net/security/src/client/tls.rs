@@ -1,6 +1,5 @@
 //! TLS for clients: the trusted certificates, and the client's own.
 
-use std::fs;
 use std::sync::Arc;
 
 use config::client::ClientTls;
@@ -93,7 +92,7 @@ pub fn server_name(host: &str) -> Result<ServerName<'static>, ClientTlsError> {
 
 /// The system's trusted certificates, from the paths that Linux distributions use.
 fn system_trust_store() -> Result<Vec<CertificateDer<'static>>, ClientTlsError> {
-    let bytes = SYSTEM_STORES.iter().find_map(|path| fs::read(path).ok());
+    let bytes = SYSTEM_STORES.iter().find_map(|path| config::input::read_settings(path).ok());
     let missing = || {
         ClientTlsError(
             "the system has no list of trusted certificates; set ssl.truststore.location to the \

@@ -4,7 +4,7 @@
 //! a name it tries every key, but then it would accept tickets for all principals of the keytab.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
@@ -15,8 +15,7 @@ pub(super) struct OwnKeys(File);
 impl OwnKeys {
     /// `None` if the keytab cannot be read, or has no key of the principal, which includes its realm.
     pub(super) fn copy(keytab: &Path, principal: &str) -> Option<Self> {
-        let mut bytes = Vec::new();
-        File::open(keytab).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        let bytes = config::input::read(keytab, BYTES_MAX).ok()?;
         let own = entries_of(&bytes, principal)?;
         let mut file = File::from(memfd_create("keytab", MemfdFlags::CLOEXEC).ok()?);
         file.write_all(&own).ok()?;

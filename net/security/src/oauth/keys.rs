@@ -46,7 +46,8 @@ impl KeySet {
     /// If the JSON is not a JWKS, or has no usable key.
     pub fn read(json: &[u8]) -> Result<Self, String> {
         // A file may have a byte order mark.
-        let json = config::text::decode_or_latin1(json);
+        let json = config::text::decode(json)
+            .map_err(|it| format!("not a JWKS: line {}: {it}", it.line))?;
         let set: Value = serde_json::from_slice(json.as_bytes())
             .map_err(|error| format!("not a JWKS: {error}"))?;
         let keys = set.get("keys").and_then(Value::as_array).ok_or("not a JWKS: it has no keys")?;

@@ -115,7 +115,7 @@ impl Keys {
             let remedy = if is_security { "move it to --command-config" } else { "remove it" };
             self.errors.push(format!("{key} is not supported: {remedy}"));
         }
-        ensure!(self.errors.is_empty(), "{}", self.errors.join("; "));
+        ensure!(self.errors.is_empty(), "{}", config::text::shortened(self.errors.join("; ")));
         Ok(())
     }
 }

@@ -35,7 +35,7 @@ impl Layout {
             "{shown} is the data directory of a single node; give --data another one"
         );
         let last = (1..=NODES_MAX).rfind(|node| root.join(format!("node{node}")).exists());
-        let stored = last.and_then(|_| fs::read_to_string(root.join(ADDRESS_FILE)).ok());
+        let stored = last.and_then(|_| config::input::read_text(root.join(ADDRESS_FILE)).ok());
         let (host, port) = first_address(args.listen.as_deref(), stored.as_deref().map(str::trim))?;
         let nodes = args.nodes.max(last.unwrap_or(0));
         let port = match port {

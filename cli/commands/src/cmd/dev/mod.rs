@@ -3,7 +3,7 @@
 mod layout;
 mod process;
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use client::conn::Access;
 use client::facts;
 use client::interrupt::Interrupt;
+use config::input::{SETTINGS_BYTES_MAX, read_line};
 use operations::survey;
 use operations::words;
 
@@ -71,7 +72,8 @@ fn read_commands(events: SyncSender<Event>) {
     // A background job that reads its terminal then gets an error, instead of being stopped.
     unsafe { libc::signal(libc::SIGTTIN, libc::SIG_IGN) };
     thread::spawn(move || {
-        let lines = io::stdin().lock().lines().map_while(Result::ok);
+        let next = || read_line(&mut io::stdin().lock(), SETTINGS_BYTES_MAX).ok().flatten();
+        let lines = std::iter::from_fn(next).map_while(|line| String::from_utf8(line).ok());
         lines.map(Event::Typed).all(|event| events.send(event).is_ok())
     });
 }

@@ -57,7 +57,7 @@ fn first_contact(mirror: &MirrorSummary) -> Step {
         return Step::Done;
     }
     if mirror.poll.as_ref().is_none_or(|(_, it)| it.topics_age_ms < 0) {
-        return Step::Wait("the source has not responded".into());
+        return Step::Wait("its first poll of the source's topics is still running".into());
     }
     let is_new = mirror.partitions().find(|(topic, partition)| {
         let has_news = partition

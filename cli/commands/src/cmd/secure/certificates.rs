@@ -1,6 +1,5 @@
 //! The certificate authority of a directory, and the certificates that it signs.
 
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -48,8 +47,10 @@ impl Authority {
     /// Reads the key in this file, and its certificate in `ca.pem`.
     pub(super) fn read(dir: &Path, key_file: &str) -> Result<Self> {
         let (ca_path, key_path) = (dir.join(CA), dir.join(key_file));
-        let read =
-            |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        let read = |path: &Path| {
+            config::input::read_settings(path)
+                .with_context(|| format!("cannot read {}", path.display()))
+        };
         let (ca, key) = (read(&ca_path)?, read(&key_path)?);
         // Check the certificates alone first, so that an error names the right file and line.
         read_trusted(&ca, None).with_context(|| ca_path.display().to_string())?;

@@ -132,8 +132,9 @@ fn nodes_in(dir: &Path) -> Result<Vec<Properties>> {
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(config::text::decode_or_latin1(&bytes))
+    let bytes = config::input::read_settings(path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(config::text::decode_java(&bytes))
 }
 
 /// The key that admits the nodes' certificates at a listener.

@@ -1,20 +1,13 @@
 //! Files that hold one token.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use config::secret::Secret;
 use serde_json::Value;
 
 pub(super) fn read(path: &Path) -> Result<Secret, String> {
-    let mut bytes = Vec::new();
-    let len = File::open(path).and_then(|it| it.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    let token = match len {
-        Ok(len) if len as u64 > BYTES_MAX => Err(format!("it has more than {BYTES_MAX} bytes")),
-        Ok(_) => token_in(&bytes),
-        Err(error) => Err(error.to_string()),
-    };
+    let bytes = config::input::read(path, BYTES_MAX).map_err(|error| error.to_string());
+    let token = bytes.and_then(|bytes| token_in(&bytes));
     token.map_err(|why| format!("cannot read a token from {}: {why}", path.display()))
 }
 

@@ -1,6 +1,6 @@
 //! Files with credentials, which another program may be writing at any moment.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use config::secret::Secret;
@@ -56,7 +56,8 @@ pub(super) async fn read_token(path: &Path) -> Result<Secret, Failure> {
 /// such as `Basic`.
 pub(super) async fn read_authorization(path: &Path) -> Result<Secret, Failure> {
     read_secret(path, |content| {
-        let text = config::text::decode_or_latin1(content).trim().to_owned();
+        let text = config::text::decode(content).map_err(|it| format!("line {}: {it}", it.line))?;
+        let text = text.trim().to_owned();
         match text.bytes().all(|it| it == b' ' || it.is_ascii_graphic()) {
             true => Ok(text.into()),
             false => {
@@ -88,12 +89,8 @@ pub(super) fn read_now(path: &Path) -> Content {
     if !std::fs::metadata(path).map_err(text)?.is_file() {
         return Err("it is no regular file".to_owned());
     }
-    let (file, mut bytes) = (std::fs::File::open(path).map_err(text)?, Vec::new());
-    if file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(text)? > BYTES_MAX {
-        return Err(format!("it has more than {BYTES_MAX} bytes"));
-    }
-    Ok(bytes)
+    config::input::read(path, BYTES_MAX).map_err(text)
 }
 
 /// Keys and tokens have a few thousand bytes.
-const BYTES_MAX: usize = 64 << 10;
+const BYTES_MAX: u64 = 64 << 10;

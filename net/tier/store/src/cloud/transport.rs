@@ -53,7 +53,7 @@ fn trusting(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
     let options = match ca_file {
         Some(path) => {
             let wrong = |why: String| format!("odradek.tier.ca.file: {}: {why}", path.display());
-            let bytes = std::fs::read(path).map_err(|it| wrong(it.to_string()))?;
+            let bytes = config::input::read_settings(path).map_err(|it| wrong(it.to_string()))?;
             let trusted = security::tls::read_trusted(&bytes, None);
             let trusted = trusted.map_err(|it| wrong(it.to_string()))?;
             ClientOptions { trusted, identity: None, checks_names: true }
