@@ -1,5 +1,5 @@
 //! Compatibility with older clusters and directories: Kafka's feature levels from 3.9 on, the users
-//! that Kafka stored, and a single node's directory from our first release.
+//! that Kafka stored, and the stored directories of our own releases.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::Consumer;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use tempfile::TempDir;
 
 use crate::kill_nine::{Load, verify};
 use crate::logins::kcat;
@@ -130,11 +131,7 @@ fn kafkas_users_acls_and_quotas_apply_from_the_first_request() {
 #[test]
 fn a_directory_of_the_first_release_becomes_the_first_of_three_nodes() {
     let Some(java) = Java::get() else { return };
-    let home = home();
-    let mut tar = Command::new("tar");
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/support/a0df79b.tar.gz");
-    tar.args(["-xzf", archive, "-C"]).arg(home.path());
-    process::run(tar, b"", LIMIT).expect_success();
+    let home = unpack("a0df79b", &[]);
     let (mut first, controller) = Broker::with_controller_on(home, &[]);
     let others =
         [2, 3].map(|id| join(id, &controller, &["controller.quorum.auto.join.enable=true"]));
@@ -159,9 +156,42 @@ fn a_directory_of_the_first_release_becomes_the_first_of_three_nodes() {
     let read = client::consume(second, "old", 0, Offset::Beginning, 101);
     let expected: Vec<_> = (1..=101).map(|number| format!("{number}").into_bytes()).collect();
     assert_eq!(client::payloads(&read), expected);
+    assert_eq!(offset_of_readers(second, "old"), Offset::Offset(40));
+}
+
+/// Release 0.3.0 wrote both of the archive's homes with `support/stored-directories`, which says what they hold.
+#[test]
+fn the_directories_and_the_store_of_0_3_are_read_after_a_crash_and_after_a_clean_shutdown() {
+    for end in ["killed", "stopped"] {
+        let home = unpack("6fa4883e", &["--strip-components=1", end]);
+        let store = format!("odradek.tier.url=file://{}", home.path().join("bucket").display());
+        let node = Broker::on(home, &[&store, "offsets.retention.minutes=100000000"]);
+        for (topic, first) in [("plain", 11), ("compacted", 81), ("tiered", 1)] {
+            let expected: Vec<_> = (first..=100).map(|it| format!("{it}").into_bytes()).collect();
+            let read = client::consume(node.address(), topic, 0, Offset::Beginning, expected.len());
+            assert_eq!(client::payloads(&read), expected, "{end}: {topic}");
+        }
+        assert_eq!(offset_of_readers(node.address(), "plain"), Offset::Offset(40), "{end}");
+        // A node does without most of its own files if it cannot read them, and then only logs that.
+        let log = node.log();
+        assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{end}: {log}");
+    }
+}
+
+/// A home with the files that a commit has written.
+fn unpack(commit: &str, options: &[&str]) -> TempDir {
+    let (home, mut tar) = (home(), Command::new("tar"));
+    let archive = format!("{}/tests/e2e/support/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    tar.args(["-xzf", &archive, "--no-same-owner", "-C"]).arg(home.path()).args(options);
+    process::run(tar, b"", LIMIT).expect_success();
+    home
+}
+
+/// The committed offset of the group `readers` in partition 0.
+fn offset_of_readers(address: &str, topic: &str) -> Offset {
     let mut requested = TopicPartitionList::new();
-    requested.add_partition("old", 0);
+    requested.add_partition(topic, 0);
     let committed =
-        client::consumer(second, &[("group.id", "readers")]).committed_offsets(requested, LIMIT);
-    assert_eq!(committed.expect("a response").elements()[0].offset(), Offset::Offset(40));
+        client::consumer(address, &[("group.id", "readers")]).committed_offsets(requested, LIMIT);
+    committed.expect("a response").elements()[0].offset()
 }
