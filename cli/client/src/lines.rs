@@ -306,7 +306,19 @@ const LINE_BYTES_MAX: u64 = 128 << 20;
 
 #[cfg(test)]
 mod tests {
-    use super::{Content, json_text, split};
+    use std::io::{self, BufReader, Read};
+    use std::sync::Arc;
+
+    use super::{Content, json_text, lines, split};
+
+    #[test]
+    fn an_endless_line_ends_the_input() {
+        let input = BufReader::new(Read::chain(&b"first\n"[..], io::repeat(b'x')));
+        let read: Vec<_> = lines(Box::new(input), Arc::default()).0.into_iter().collect();
+        let [Ok(first), Err(error)] = &read[..] else { panic!("{} results", read.len()) };
+        assert_eq!(first, b"first");
+        assert!(error.to_string().contains("the limit of 134217728 bytes"), "{error}");
+    }
 
     #[test]
     fn json_lines_keep_their_bytes() {
