@@ -23,34 +23,20 @@ jobs:
   gate:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v7
         with:
+          fetch-depth: 0
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      # The runner's own versions of these are too old.
-      - uses: actions/setup-python@v7
-        with:
-          python-version-file: .python-version
-      - uses: actions/setup-go@v7
-        with:
-          go-version: "1.27"
-          cache: false
-      - uses: actions/setup-java@v6
-        with:
-          distribution: temurin
-          java-version: "25"
-      - uses: actions/setup-node@v7
-        with:
-          node-version: "26"
-      # .ci/run installs some tools from conda-forge.
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/languages
       # As root, because it installs packages, mounts loop devices and creates network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/long --again slow counts
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release slow plants counts
+      - name: Run the parts whose files have changed
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release --since "$BASE"
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # It has the time of every test.
       - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}

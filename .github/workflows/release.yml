@@ -11,6 +11,19 @@ env:
   RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      # The upgrade needs the commit of the previous release.
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/languages
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release
+
   build:
     strategy:
       fail-fast: false
@@ -51,7 +64,7 @@ jobs:
 
   # Jobs of their own, so that no dependency's build script runs with the permission to write.
   draft:
-    needs: build
+    needs: [checks, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -68,7 +81,7 @@ jobs:
           GH_REPO: ${{ github.repository }}
 
   image:
-    needs: build
+    needs: [checks, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

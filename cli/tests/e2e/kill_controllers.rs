@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::kill_brokers::{Load, PARTITIONS, TOPIC, percentiles, rounds, verify};
+use crate::kill_brokers::{Load, PARTITIONS, TOPIC, number, percentiles, rounds, verify};
 use crate::kill_nine::Random;
 use crate::quorum::{CLUSTER, LIMIT, Voters, voters};
 use crate::support::broker::{Broker, free_port};
@@ -46,7 +46,8 @@ fn the_active_controller_is_killed_while_it_leads_partitions() {
 
 /// Kills the active controller repeatedly. `voting` selects the voters, which are nodes 1 to 3.
 fn kill_the_active_controller(cluster: &mut Cluster, voting: fn(&mut Cluster) -> &mut Vec<Broker>) {
-    let (kills, mut random) = (rounds().unwrap_or(2), Random(0x9e37_79b9_7f4a_7c15));
+    let kills = rounds().unwrap_or(2);
+    let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x9e37_79b9_7f4a_7c15) | 1);
     cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
     let load = Load::start(&cluster.addresses(), Random(random.below(u64::MAX) | 1));
     let (mut vacancies, mut pauses) = (Vec::new(), Vec::new());

@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::thread;
 use std::time::Duration;
 
-use crate::kill_brokers::{Load, PARTITIONS, TOPIC, rounds, stop_and_compare, verify};
+use crate::kill_brokers::{Load, PARTITIONS, TOPIC, number, rounds, stop_and_compare, verify};
 use crate::kill_nine::Random;
 use crate::support::client::LIMIT;
 use crate::support::cluster::Cluster;
@@ -41,7 +41,7 @@ fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
     let Some(disks) = Disks::new(4) else { return skip_without_devices() };
     assert_unsynced_writes_are_lost(&disks);
     let rounds = rounds().unwrap_or(2);
-    let mut random = Random(0x2545_f491_4f6c_dd1d);
+    let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x2545_f491_4f6c_dd1d) | 1);
     let mut cluster = Cluster::on(|node| disks.home(node), &[]);
     let partitions = i32::try_from(PARTITIONS).expect("few");
     cluster.create_topic(TOPIC, partitions, &[("segment.bytes", "1048576")]);
