@@ -570,6 +570,16 @@ mod tests {
     }
 
     #[test]
+    fn a_denied_name_leaves_the_longer_names_of_an_allowed_prefix() {
+        let may_write = |allowed, denied| {
+            let entries = [(ALLOW, WRITE, allowed, "a", "*"), (DENY, WRITE, denied, "a", "*")];
+            acls(&entries).allow_any(&access("a", WRITE, ""))
+        };
+        assert!(may_write("t…", "t") && may_write("t…", "t1…"));
+        assert!(!may_write("t", "t") && !may_write("t…", "t…") && !may_write("t…", "*"));
+    }
+
+    #[test]
     fn removed_entries_leave_nothing() {
         let mut all = acls(&[(ALLOW, READ, "t…", "a", "*"), (DENY, READ, "t", "a", "*")]);
         all.remove(&id(1));
