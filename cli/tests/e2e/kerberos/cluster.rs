@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{AUTHORIZER, LIMIT, jaas, node_on, with_keytab, with_tickets};
+use super::{AUTHORIZER, LIMIT, OWN_HOSTS, jaas, node_on, with_keytab, with_tickets};
 use crate::admin_port::scrape;
 use crate::kill_nine::{Load, verify};
 use crate::quorum::{CLUSTER, longest_silence};
@@ -175,11 +175,12 @@ fn logins(node: &Broker) -> u64 {
 }
 
 /// All three keys for mechanisms are left at their default, which is GSSAPI.
-const COMMON: [&str; 6] = [
+const COMMON: [&str; 7] = [
     "listener.security.protocol.map=OPEN:PLAINTEXT,BROKER:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
     "inter.broker.listener.name=BROKER",
     "controller.listener.names=CONTROLLER",
     "sasl.kerberos.service.name=kafka",
     AUTHORIZER,
-    "super.users=User:kafka;User:alice;User:ANONYMOUS",
+    OWN_HOSTS,
+    "super.users=User:cluster-node;User:alice;User:ANONYMOUS",
 ];

@@ -117,6 +117,17 @@ fn acls_apply_to_the_name_that_the_first_matching_rule_gives() {
 }
 
 #[test]
+fn with_the_manuals_rule_another_clusters_broker_has_no_rights_between_the_nodes() {
+    let Some(kdc) = Kdc::start(&["kafka/elsewhere"]) else { return };
+    let node = single_node(&kdc, &[AUTHORIZER, super::OWN_HOSTS, "super.users=User:cluster-node"]);
+    let run = |user: &str, arguments: &[&str]| with_keytab(&kdc, user, &server(&node), arguments);
+    run(SERVICE, &["topic", "create", "own"]).expect_success();
+    let listed = run("kafka/elsewhere", &["kafka-topics", "--list"]).expect_success();
+    assert_eq!(listed.trim(), "");
+    run("kafka/elsewhere", &["topic", "create", "other"]).expect_failure();
+}
+
+#[test]
 fn the_brokers_of_another_cluster_are_no_super_users_at_a_listener_for_clients() {
     let Some(kdc) = Kdc::start(&["kafka/elsewhere", "app/elsewhere"]) else { return };
     let [outside, inside] = [(); 2].map(|()| free_port());

@@ -22,6 +22,9 @@ use crate::support::process::{self, Finished};
 const LIMIT: Duration = Duration::from_secs(60);
 const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+/// As in the manual, only the principals of this cluster's hosts get the name of the nodes.
+const OWN_HOSTS: &str = "sasl.kerberos.principal.to.local.rules=\
+    RULE:[2:$1/$2@$0](kafka/localhost@ODRADEK[.]TEST)s/.+/cluster-node/,DEFAULT";
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// GSSAPI is the default mechanism, of clients and of nodes.
