@@ -113,6 +113,7 @@ impl Controller {
         self.allow_schema_validation(&resource.name, &before, &after)?;
         self.allow_protection(&before, &after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
+        self.keep_letters_uncompacted(&resource.name, &after)?;
         self.keep_remote_metadata_records(&resource.name, &before, &after)?;
         self.keep_schema_records(&resource.name, &before, &after)?;
         if self.image.topics().named(&resource.name).is_none() {

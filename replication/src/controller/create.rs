@@ -109,6 +109,7 @@ impl Controller {
         let mut configs = self.check_configs(&topic.configs, topic.internal)?;
         self.allow_schema_validation(&topic.name, &ConfigMap::new(), &configs)?;
         self.allow_protection(&ConfigMap::new(), &configs)?;
+        self.keep_letters_uncompacted(&topic.name, &configs)?;
         self.allow_tiering(&topic.name, &ConfigMap::new(), &configs)?;
         let mut partitions = if topic.assignments.is_empty() {
             self.place_new_topic(turn, topic)?

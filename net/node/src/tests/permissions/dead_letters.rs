@@ -11,7 +11,7 @@ use wire::msg::incremental_alter_configs::{
 use super::cluster::{BROKER, CONTROLLER, Cluster, allow, log_in};
 
 #[test]
-fn naming_a_dead_letter_topic_or_copying_records_to_it_needs_write_on_it() {
+fn naming_a_dead_letter_topic_needs_write_on_it_and_copies_need_an_administrator() {
     let mut cluster = Cluster::new(&[CONTROLLER, BROKER], &["eve"]);
     cluster.start_all();
     let mut writes = allow("eve", Operation::Write, ResourceKind::Topic);
@@ -24,10 +24,16 @@ fn naming_a_dead_letter_topic_or_copying_records_to_it_needs_write_on_it() {
         ("eve", "topic.name", "dlq.other", ErrorCode::NONE),
         ("eve", "copy.record.enable", "TRUE", denied),
         ("eve", "topic.name", "dlq.eve", ErrorCode::NONE),
+        // She could read the copies, and may read none of the group's topics.
+        ("eve", "copy.record.enable", "true", ErrorCode::POLICY_VIOLATION),
+        ("admin", "copy.record.enable", "true", ErrorCode::NONE),
         ("eve", "copy.record.enable", "true", ErrorCode::NONE),
         ("eve", "topic.name", "dlq.other", denied),
         ("eve", "topic.name", "__dead_letters", ErrorCode::NONE),
         ("eve", "topic.name", "", ErrorCode::NONE),
+        ("eve", "topic.name", "dlq.eve", ErrorCode::POLICY_VIOLATION),
+        ("eve", "copy.record.enable", "false", ErrorCode::NONE),
+        ("eve", "topic.name", "dlq.eve", ErrorCode::NONE),
     ] {
         let code = cluster.run(async move |rt| {
             let name = &format!("errors.deadletterqueue.{key}");

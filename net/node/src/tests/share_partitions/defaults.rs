@@ -6,6 +6,7 @@ use wire::error_code::ErrorCode;
 
 use super::member::RELEASE;
 use super::{SECOND, metric, queue_with, run};
+use crate::tests::configs::alter;
 use crate::tests::{fetch, produce};
 
 #[test]
@@ -30,6 +31,12 @@ fn a_failing_record_backs_off_and_leaves_a_letter_without_its_content() {
         );
         let text = String::from_utf8_lossy(&bytes);
         assert!(text.contains("__dlq.errors.offset") && !text.contains("secret"), "{text}");
+        for policy in ["compact", "compact,delete"] {
+            let change = ("cleanup.policy", 0, Some(policy));
+            let (code, why) =
+                alter(&mut client, (2, DEFAULT_DEAD_LETTER_TOPIC), change, false).await;
+            assert!(code == ErrorCode::INVALID_CONFIG && why.contains("no key"), "{why}");
+        }
     });
     assert_eq!(metric(&node, "odradek_share_group_records_archiving"), 0);
 }
