@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal};
 use anyhow::{Context, Result, bail};
 use client::cluster::Cluster;
 use client::conn::{Conn, check_code};
-use client::executor::{confirm, is_interactive, note};
+use client::executor::{confirm, is_interactive};
 use client::times::now_ms;
 use operations::words::{count, printable, size, span};
 use serde_json::{Map, Value, json};
@@ -77,14 +77,21 @@ pub(super) fn purge(args: &PurgeArgs) -> Result<()> {
     if !args.yes && !args.dry_run && is_interactive() {
         // The id makes sure that the answer is about this topic, and not a namesake that is deleted meanwhile.
         let deleted = list_deleted(cluster).map(|it| it.deleted).unwrap_or_default();
-        if let [only] = deleted.iter().filter(|it| it.name == topic).collect::<Vec<_>>()[..] {
+        let mut what = "Its records are".to_owned();
+        let named =
+            deleted.iter().filter(|it| it.name == topic || it.topic_id.to_string() == topic);
+        if let [only] = named.collect::<Vec<_>>()[..] {
             topic = only.topic_id.to_string();
+            let (name, local, remote) =
+                (printable(&only.name), size(only.local_bytes), size(only.remote_bytes));
+            what = format!(
+                "The records of {name} with id {topic}, {local} on the disks and {remote} in the store, are"
+            );
         }
-        note(&printable(&await_job(cluster, request(&topic, true))?.summary));
-        confirm(
-            &format!("Purge topic {}? It can then no longer come back.", args.topic),
-            "the purge",
-        )?;
+        // A purge that would be rejected gets no question.
+        await_job(cluster, request(&topic, true))?;
+        let question = format!("Purge topic {}? {what} then deleted for good.", args.topic);
+        confirm(&question, "the purge")?;
     }
     present(&args.job, &await_job(cluster, request(&topic, args.dry_run))?)
 }
