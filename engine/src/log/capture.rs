@@ -261,25 +261,8 @@ impl Log {
 
     /// A checkpoint entry that records only the log's existence and its log start offset.
     pub(crate) fn bare_entry(&self) -> Entry {
-        let log_start = self.noted_log_start();
-        Entry {
-            topic_id: self.site.topic_id.0.0,
-            partition: self.site.partition,
-            log_start,
-            high_watermark: self.high_watermark.get(),
-            segment: Entry::NO_SEGMENT,
-            position: 0,
-            offset: log_start,
-            last_batch: None,
-            newest_ms: -1,
-            newest_offset: -1,
-            first_ms: None,
-            index_entries: 0,
-            time_index_entries: 0,
-            txn_entries: 0,
-            epochs: Vec::new(),
-            producers: Vec::new(),
-        }
+        let high_watermark = self.high_watermark.get();
+        Entry { high_watermark, ..Entry::bare(self.key(), self.noted_log_start()) }
     }
 
     /// The log's offsets for Kafka's checkpoint files.

@@ -98,6 +98,28 @@ impl Entry {
     /// Marks an entry without a segment. No segment has this base offset.
     pub(crate) const NO_SEGMENT: i64 = -1;
 
+    /// An entry that says only where the log starts.
+    pub(crate) fn bare((topic_id, partition): (Uuid, i32), log_start: i64) -> Self {
+        Self {
+            topic_id: topic_id.0,
+            partition,
+            log_start,
+            high_watermark: log_start,
+            segment: Self::NO_SEGMENT,
+            position: 0,
+            offset: log_start,
+            last_batch: None,
+            newest_ms: -1,
+            newest_offset: -1,
+            first_ms: None,
+            index_entries: 0,
+            time_index_entries: 0,
+            txn_entries: 0,
+            epochs: Vec::new(),
+            producers: Vec::new(),
+        }
+    }
+
     /// The log's topic id and partition.
     pub(crate) fn key(&self) -> (Uuid, i32) {
         (Uuid(self.topic_id), self.partition)

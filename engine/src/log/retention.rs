@@ -186,7 +186,7 @@ impl Log {
     }
 
     /// With `may_remove`, files are removed at once if the disk has no room for the rename.
-    async fn rename_closed(
+    pub(super) async fn rename_closed(
         self: &Rc<Self>,
         name: &str,
         may_remove: bool,

@@ -192,14 +192,14 @@ impl Partition {
     }
 
     /// Like [`Partition::delete`], but the log stays among the [kept ones](crate::log::dir::KeptLogs), because its
-    /// topic was deleted at `deleted_ms` and may come back.
+    /// topic was deleted at `deleted_ms` and may come back. Returns the error because of which it may lack records.
     ///
     /// # Errors
-    /// When the log cannot be made durable or renamed. The caller deletes it then.
+    /// When the disk is full, or the log cannot be renamed. The caller deletes it then.
     pub fn keep_deleted(
         self: &Rc<Self>,
         deleted_ms: i64,
-    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+    ) -> LocalBoxFuture<'_, Result<Option<LogError>, LogError>> {
         Box::pin(async move {
             let copy = self.log.dir_move.cancel();
             self.end_role();

@@ -136,8 +136,11 @@ fn start(
             logging::warn!("a job of `odradek tier` or `odradek topic` has failed: {reason}");
         }
         if let Some(mut line) = audited {
-            // A job that fails may have done a part of its work.
-            let failure = if line.line().is_dry_run { Outcome::Failed } else { Outcome::Unknown };
+            // A job that fails may have done a part of its work. These two note when that begins.
+            let is_rejected =
+                matches!(request.action, action::UNDELETE | action::PURGE) && !report.has_changes();
+            let is_unchanged = is_rejected || line.line().is_dry_run;
+            let failure = if is_unchanged { Outcome::Failed } else { Outcome::Unknown };
             line.end(if summary.is_ok() { Outcome::Ok } else { failure("JOB_FAILED") });
         }
         drop(end.send(summary.map(|summary| report.finish(summary))));

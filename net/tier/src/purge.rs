@@ -71,6 +71,7 @@ async fn purge_segments(job: Job<'_>, wanted: &str) -> Result<String, String> {
         let partition = key.partition.0;
         report.count("segments", catalog.len());
         if !request.is_dry_run {
+            report.note_change();
             report.progress(format!("deleting the remote segments of {topic}-{partition}"));
             let id_of = |it: &RemoteSegment| SegmentId {
                 topic: topic.to_owned(),

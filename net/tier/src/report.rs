@@ -1,17 +1,26 @@
 //! What a job of `odradek tier` tells the operator, while it runs and in the end.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use wire::msg::manage_tier::{ManageTierResponse, TierCount, TierFinding, TierTopic};
 
-/// The report of one job.
+/// The report of one job, and whether it [may have changed anything](Report::note_change).
 #[derive(Default)]
-pub(super) struct Report(RefCell<ManageTierResponse>);
+pub(super) struct Report(RefCell<ManageTierResponse>, Cell<bool>);
 
 impl Report {
     /// Says what the job is doing.
     pub(super) fn progress(&self, text: impl Into<String>) {
         self.0.borrow_mut().summary = text.into();
+    }
+
+    /// Notes that an undelete or a purge may have done a part of its work, even if it fails afterwards.
+    pub(super) fn note_change(&self) {
+        self.1.set(true);
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        self.1.get()
     }
 
     /// Adds to a figure, and returns it.

@@ -66,6 +66,7 @@ impl Controller {
             reports: Reports::default(),
             admissions: <_>::default(),
             mirror_reports: <_>::default(),
+            voters: Vec::new(),
         };
         controller.reconfigure();
         let mut records = Vec::new();

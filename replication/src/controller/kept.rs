@@ -26,9 +26,10 @@ use wire::record::metadata::MetadataRecord;
 use super::restore::Undelete;
 use super::shortfall::Shortfall;
 use super::tier::config_record;
-use super::{Controller, ErrorKind, NEW_PARTITIONS_MAX, Rejection, STRING_LEN_MAX, leave};
+use super::{Controller, ErrorKind, Rejection, STRING_LEN_MAX, leave};
 use crate::features::KEEPS_DELETED;
 use crate::image::{ConfigMap, ConfigResource, Image, Partition, Topic};
+use crate::record::BATCH_BYTES_MAX;
 
 /// A deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,14 +77,20 @@ pub fn grace_end(config: &Config, deleted_ms: i64, now_ms: i64) -> Option<i64> {
     (now_ms < if grace_ms == 0 { held_ms } else { due_ms }).then_some(due_ms)
 }
 
+<<<<<<< Updated upstream
 /// A registered node of Kafka or of Odradek 0.3. Neither keeps deleted topics.
+=======
+/// A broker or a voter that is Kafka or a release that keeps no deleted topics. A former controller stays registered,
+/// but cannot become active. If the `voters` are not known, all controllers count.
+>>>>>>> Stashed changes
 #[must_use]
-pub fn older_node(image: &Image) -> Option<BrokerId> {
+pub fn older_node(image: &Image, voters: &[BrokerId]) -> Option<BrokerId> {
     let brokers = image.brokers().iter().filter(|it| !it.features.contains_key(KEEPS_DELETED));
+    let can_become_active =
+        |id: &BrokerId| voters.contains(id) || voters.is_empty() && !leave::is_gone(image, *id);
     let controllers = image.controllers().iter();
-    let controllers = controllers
-        .filter(|it| !it.features.contains_key(KEEPS_DELETED) && !leave::is_gone(image, it.id));
-    brokers.map(|it| it.id).chain(controllers.map(|it| it.id)).next()
+    let controllers = controllers.filter(|it| !it.features.contains_key(KEEPS_DELETED));
+    brokers.map(|it| it.id).chain(controllers.map(|it| it.id).filter(can_become_active)).next()
 }
 
 /// What the operator is told about an [`older_node`].
@@ -253,7 +260,7 @@ impl Controller {
             return Vec::new();
         }
         // Such a node would delete its replicas and its groups' offsets at once.
-        if let Some(node) = older_node(&self.image) {
+        if let Some(node) = older_node(&self.image, &self.voters) {
             tracing::warn!("{}", not_kept_beside(node));
             return Vec::new();
         }
@@ -262,13 +269,8 @@ impl Controller {
         for topic in gone.iter().map(|id| self.topic(*id)) {
             let (deleted, details) = self.describe_deleted(topic, now_ms);
             let bytes = details.iter().map(|(key, value)| weight(key, value)).sum();
-            // A rejection would leave no way to delete such a topic that spares the kept ones.
-            if deleted.partitions > NEW_PARTITIONS_MAX || bytes > BYTES_MAX {
-                tracing::warn!(
-                    "topic {} cannot be undeleted, because it has more than {NEW_PARTITIONS_MAX} \
-                     partitions or {BYTES_MAX} bytes of metadata",
-                    topic.name
-                );
+            if let Err(rejection) = check_size(topic, bytes) {
+                left_out.push((topic.id, rejection));
                 continue;
             }
             if !room.admits(bytes, deleted.partitions) {
@@ -330,6 +332,30 @@ impl Controller {
     }
 }
 
+/// Rejects a topic whose notes of `bytes` would not fit even alone, or which one batch could not create again.
+fn check_size(topic: &Topic, bytes: usize) -> Result<(), Rejection> {
+    // An upper bound for a partition's record, which names each replica several times and with its directory.
+    let to_create: usize = topic.partitions().map(|(_, it)| 64 + 32 * it.replicas.len()).sum();
+    let (name, partitions) = (&topic.name, topic.partition_count());
+    let excess = if partitions > PARTITIONS_MAX {
+        format!("it has {partitions} partitions, and the limit is {PARTITIONS_MAX}")
+    } else if bytes > BYTES_MAX {
+        format!("its configs and replica lists take {bytes} bytes, and the limit is {BYTES_MAX}")
+    } else if to_create > CREATION_BYTES_MAX {
+        format!(
+            "its partitions take {to_create} bytes of metadata, and the limit is {CREATION_BYTES_MAX}"
+        )
+    } else {
+        return Ok(());
+    };
+    let why = format!(
+        "Topic {name} was not deleted, because it could not come back: {excess}. To delete it for good, first \
+         run `odradek config alter --broker-default --set odradek.tier.delete.grace.ms=0`, which also purges \
+         all other deleted topics, and delete that setting afterwards."
+    );
+    Err(Rejection::new(ErrorKind::PolicyViolation, why))
+}
+
 /// What the kept topics take of their limits.
 #[derive(Default)]
 struct Room {
@@ -376,5 +402,7 @@ const KEY: &str = "odradek.kept.";
 pub const TOPICS_MAX: usize = 1_000;
 const PARTITIONS_MAX: usize = 50_000;
 const BYTES_MAX: usize = 2 << 20;
+/// What a batch has left for the partitions of an undeleted topic, beside its configs.
+const CREATION_BYTES_MAX: usize = BATCH_BYTES_MAX - BYTES_MAX;
 /// The purged and undeleted topics whose first note stays.
 const REMEMBERED_MAX: usize = TOPICS_MAX;

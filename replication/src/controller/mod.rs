@@ -115,6 +115,8 @@ pub struct Controller {
     reports: Reports,
     admissions: admit::Admissions,
     mirror_reports: mirror::Finished,
+    /// The voters of the quorum, which the image lacks. Empty if they are not known.
+    voters: Vec<BrokerId>,
 }
 
 /// The current time and the source of randomness for one controller operation.
@@ -239,6 +241,11 @@ impl Controller {
     pub fn go_on_at(&mut self, next: Offset, kraft_version: i16) {
         self.next = next;
         self.options.kraft_version = kraft_version;
+    }
+
+    /// Notes which controllers can become active.
+    pub fn set_voters(&mut self, voters: Vec<BrokerId>) {
+        self.voters = voters;
     }
 
     /// This node's configuration with the dynamic overrides of the pending image.

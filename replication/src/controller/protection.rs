@@ -54,7 +54,7 @@ impl Controller {
         if is_on(before) || !is_on(after) {
             return Ok(());
         }
-        let Some(id) = older_node(&self.image) else { return Ok(()) };
+        let Some(id) = older_node(&self.image, &self.voters) else { return Ok(()) };
         let why = format!(
             "{KEY} cannot be switched on, because node {id} runs Apache Kafka or Odradek 0.3, \
              which would delete the topic. Upgrade that node, or remove it from the cluster."

@@ -24,6 +24,7 @@ use super::Controller;
 use super::change::Election;
 use super::lost_epochs::was_recovered_since;
 use super::notes::Note;
+use super::restore::{Undelete, is_lost};
 use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
@@ -290,7 +291,11 @@ impl Controller {
         let best = self.most_complete(partition, &usable).filter(is_online);
         let is_suspect = |(_, log): &Log| log.integrity != Integrity::Crashed;
         let candidates = candidates(partition);
+        let is_undeleted_in_part = is_lost(&self.image, key.topic, key.partition)
+            && Undelete::of(&self.image, key.topic).is_some();
         let needed = match usable.as_slice() {
+            // No number of these logs is sure to include the longest.
+            _ if is_undeleted_in_part => candidates.len(),
             [(_, only)] if only.integrity == Integrity::OldCopy && logs.len() == 1 => 2,
             // If every reported log may have lost records, wait for at least two reports, even with
             // `min.insync.replicas=1`.

@@ -21,7 +21,7 @@ mod inherit;
 mod settings;
 mod undelete;
 
-pub use self::inherit::origin_of;
+pub use self::inherit::{is_lost, origin_of};
 pub use self::undelete::Undelete;
 
 /// The rejection of a step whose phase is unknown, or whose fields do not fit it.
@@ -85,6 +85,14 @@ pub fn start_of(image: &Image, topic: TopicId, partition: PartitionId) -> Option
     let notes = image.configs().get(&resource())?;
     let pieces = (0..).map_while(|piece| notes.get(&format!("{topic}.{partition}.{piece}")));
     Some(pieces.map(String::as_str).collect::<String>()).filter(|text| !text.is_empty())
+}
+
+/// The records from which [`start_of`] reads the ASCII text `start`.
+fn start_notes(topic: TopicId, partition: PartitionId, start: &str) -> Vec<MetadataRecord> {
+    let pieces = start.as_bytes().chunks(STRING_LEN_MAX).map(String::from_utf8_lossy).enumerate();
+    pieces
+        .map(|(nth, it)| note(format!("{topic}.{partition}.{nth}"), Some(it.into_owned())))
+        .collect()
 }
 
 /// Whether the change includes a step of a restore.
@@ -235,10 +243,7 @@ impl Controller {
             self.make_absent_replicas_eligible(&mut partition, min_isr);
             let version = self.metadata_version();
             records.push(partition_record(id, PartitionId(index), &partition, version).into());
-            for (piece, text) in restored.start.as_bytes().chunks(STRING_LEN_MAX).enumerate() {
-                let text = String::from_utf8_lossy(text).into_owned();
-                records.push(note(format!("{id}.{index}.{piece}"), Some(text)));
-            }
+            records.extend(start_notes(id, PartitionId(index), &restored.start));
         }
         Ok(records)
     }

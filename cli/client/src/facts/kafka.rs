@@ -72,8 +72,7 @@ pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
         nodes: nodes.collect(),
         topics,
         hidden_topics: -1,
-        is_joinable: false,
-        retention_hold_ms: 0,
+        ..ClusterFacts::default()
     };
     Ok(Facts { sections: section::CLUSTER, cluster, ..Facts::default() })
 }

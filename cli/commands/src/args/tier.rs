@@ -110,7 +110,8 @@ pub struct UndeleteArgs {
     /// retention and without the groups' offsets.
     #[arg(long)]
     pub(crate) from_store: bool,
-    /// If a remote segment is missing, bring back the older ones too. Consumers stop at the gap.
+    /// If a partition is lost, bring back the others, and what is left of that one. If a remote segment is
+    /// missing, bring back the older ones too; consumers stop at that gap.
     #[arg(long)]
     pub(crate) keep_gaps: bool,
     /// Give a tiered topic this number of replicas, which implies --from-store [default: the one that it had].

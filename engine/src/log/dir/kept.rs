@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The [note](Note) has the log's last checkpoint entry. A directory without it counts as no replica, so one that is
-//! half removed never comes back. A task takes a log out of the shared list before it changes it.
+//! half removed never comes back. A log that had failed or was offline is kept too, but its note marks it as
+//! *incomplete*. A task takes a log out of the shared list before it changes it.
 
 use std::io;
 use std::ops::Bound;
@@ -56,6 +57,8 @@ pub struct KeptLog {
     pub deleted_ms: i64,
     /// The size of its files; `None` until it is [measured](LogDir::measure_kept).
     pub bytes: Option<u64>,
+    /// Whether the measurement has found that it may lack records.
+    pub is_incomplete: bool,
     name: String,
 }
 
@@ -68,6 +71,8 @@ pub struct KeptOffsets {
     pub local_start: i64,
     /// The records below this offset were committed and synced.
     pub committed_end: i64,
+    /// Whether it had failed or was offline, so that it may lack any of its records.
+    pub is_incomplete: bool,
 }
 
 impl KeptLog {
@@ -76,7 +81,7 @@ impl KeptLog {
             return None;
         };
         let (topic_id, name) = (TopicId(topic_id), name.to_owned());
-        Some(Self { topic_id, partition, deleted_ms, bytes: None, name })
+        Some(Self { topic_id, partition, deleted_ms, bytes: None, is_incomplete: false, name })
     }
 
     /// The name that its topic had. One of more than 190 bytes may be shortened.
@@ -166,8 +171,29 @@ impl KeptLogs {
 }
 
 impl Log {
-    /// Syncs and closes the log, and moves it among the kept ones. It has no role any more.
-    pub(crate) async fn keep_deleted(self: &Rc<Self>, deleted_ms: i64) -> Result<(), LogError> {
+    /// Syncs and closes the log, and moves it among the kept ones. It has no role any more. Returns the error because of
+    /// which it counts as incomplete, if there is one.
+    pub(crate) async fn keep_deleted(
+        self: &Rc<Self>,
+        deleted_ms: i64,
+    ) -> Result<Option<LogError>, LogError> {
+        let (dir, flaw) = (self.site.dir(), self.note_deletion().await.err());
+        let name =
+            kept_dir(&self.site.topic, self.site.partition, self.site.topic_id.0, deleted_ms);
+        match flaw {
+            None => self.set_aside(&name).await?,
+            // The log would be the first to give way, and its deletion frees the space at once.
+            Some(error) if error.lacks_room() => return Err(error),
+            Some(_) => {
+                dir.note_incomplete(&self.site.path(), self.bare_entry()).await;
+                self.rename_closed(&name, false).await?
+            }
+        };
+        dir.list_kept(&name).await;
+        Ok(flaw)
+    }
+
+    async fn note_deletion(self: &Rc<Self>) -> Result<(), LogError> {
         let syncing = pin!(async {
             // The journal's entries are about to be cancelled, so the segments must have all records.
             let _appends = self.append_lock.lock().await;
@@ -179,12 +205,7 @@ impl Log {
         self.unless_stalled(pin!(self.checkpoint())).await??;
         let dir = self.site.dir();
         let entry = dir.ledger.entry(self.key()).unwrap_or_else(|| self.bare_entry());
-        dir.write_note(&self.site.path(), entry).await?;
-        let name =
-            kept_dir(&self.site.topic, self.site.partition, self.site.topic_id.0, deleted_ms);
-        self.set_aside(&name).await?;
-        dir.list_kept(&name).await;
-        Ok(())
+        dir.write_note(&self.site.path(), &Note::of_deletion(entry)).await
     }
 }
 
@@ -203,38 +224,67 @@ impl LogSpec {
 }
 
 impl LogDir {
-    /// Keeps a log that this process has never opened, because its topic was deleted while the node was down.
-    /// Returns false, and changes nothing, if nothing shows that the log is complete.
+    /// Keeps a log that is not open. Returns whether it counts as complete: it `is_untouched` by this process, as when
+    /// its topic was deleted while the node was down, and a checkpoint shows where it ends.
     ///
     /// # Errors
-    /// Any file system error.
+    /// Fails if its directory cannot be renamed durably.
     pub fn keep_unopened<'a>(
         self: &'a Rc<Self>,
         (topic, id): (&'a str, TopicId),
         partition: i32,
         deleted_ms: i64,
+        is_untouched: bool,
     ) -> LocalBoxFuture<'a, Result<bool, LogError>> {
         Box::pin(async move {
             let (from, key) = (self.partition_path(topic, partition), (id.0, partition));
             // A crash may have come between the note and the rename.
-            let noted = Note::read(&self.rt, &from).await?.map(|it| it.entry);
-            let entries = self.contents.best_entry(id, partition).into_iter().chain(noted);
+            let noted = Note::read(&self.rt, &from).await;
+            let files = self.files_in(&from).await;
+            let may_be_complete = is_untouched
+                && files.is_ok()
+                && noted.as_ref().is_ok_and(|it| !it.as_ref().is_some_and(Note::is_of_incomplete))
+                && !self.contents.journal.replayed.has_unreplayed(key);
+            let entries = self.contents.best_entry(id, partition).into_iter();
+            let entries = entries.chain(noted.ok().flatten().map(|it| it.entry));
             let entry = entries.filter(|it| it.key() == key).max_by_key(|it| it.offset);
-            let is_replayed = !self.contents.journal.replayed.has_unreplayed(key);
-            let Some(mut entry) = entry.filter(|_| is_replayed) else { return Ok(false) };
-            let floor = start_file::Found::of_log(key, &self.files_in(&from).await?).offset;
-            entry.log_start = entry.log_start.max(floor.unwrap_or(0));
-            self.write_note(&from, entry).await?;
+            let floor = start_file::Found::of_log(key, &files.unwrap_or_default()).offset;
+            let starts = [entry.as_ref().map(|it| it.log_start), floor];
+            let starts = starts.into_iter().chain([self.ledger.entry(key).map(|it| it.log_start)]);
+            let log_start = starts.flatten().max().unwrap_or(0);
+            let is_complete = match entry.filter(|_| may_be_complete) {
+                Some(entry) => {
+                    let note = Note::of_deletion(Entry { log_start, ..entry });
+                    self.write_note(&from, &note).await.is_ok()
+                }
+                None => false,
+            };
+            if !is_complete {
+                self.note_incomplete(&from, Entry::bare(key, log_start)).await;
+            }
             let name = kept_dir(topic, partition, id.0, deleted_ms);
-            self.move_dir(&from, &self.path().join(&name)).await?;
-            self.forget(id, PartitionId(partition));
+            let renamed = self.rt.rename(&from, &self.path().join(&name)).await;
+            renamed.map_err(|error| LogError::io("rename", &from, &error))?;
+            // The expiry must find the log even if the sync fails.
             self.list_kept(&name).await;
-            Ok(true)
+            self.sync_names().await?;
+            self.forget(id, PartitionId(partition));
+            Ok(is_complete)
         })
     }
 
+    /// If this fails, the files are kept all the same, but no undelete uses them.
+    async fn note_incomplete(&self, dir: &Path, entry: Entry) {
+        if let Err(error) = self.write_note(dir, &Note::of_incomplete(entry)).await {
+            tracing::warn!(%error, "a replica of a deleted topic is kept only as files");
+            // An older note would make the log count as complete.
+            drop(forget_note(&self.rt, dir).await);
+        }
+    }
+
     /// Makes the log that [awaits](KeptLogs::awaits) a partition of the undeleted topic that partition's directory,
-    /// if there is one. Every step may be repeated after a failure or a crash.
+    /// if there is one. An incomplete log is used only if the partition `is_lost`: an election would take it for
+    /// one that has all records. Every step may be repeated after a failure or a crash.
     ///
     /// # Errors
     /// Any file system error.
@@ -242,6 +292,7 @@ impl LogDir {
         &'a self,
         (topic, heir): (&'a str, TopicId),
         partition: PartitionId,
+        is_lost: bool,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
             let (kept, to) = (&self.contents.kept, self.partition_path(topic, partition.0));
@@ -249,13 +300,16 @@ impl LogDir {
             let Some(log) = log else { return Ok(()) };
             let moving = async {
                 let found = topic_id(&self.rt, &to).await;
-                if found == Some(heir) || !self.give_new_id(&log, heir).await? {
+                if found == Some(heir) || !self.give_new_id(&log, heir, is_lost).await? {
                     return Ok(false);
                 }
                 if found.is_some() {
                     self.set_aside(topic, partition.0).await?;
                 }
-                self.move_dir(&self.path_of(&log), &to).await.map(|()| true)
+                let from = self.path_of(&log);
+                let renamed = self.rt.rename(&from, &to).await;
+                renamed.map_err(|error| LogError::io("rename", &from, &error))?;
+                self.sync_names().await.map(|()| true)
             };
             let moved = moving.await;
             if !matches!(moved, Ok(true)) {
@@ -266,9 +320,15 @@ impl LogDir {
     }
 
     /// Rewrites the files that depend on the topic id. Returns false if the directory counts as no replica.
-    async fn give_new_id(&self, log: &KeptLog, heir: TopicId) -> Result<bool, LogError> {
+    async fn give_new_id(
+        &self,
+        log: &KeptLog,
+        heir: TopicId,
+        is_lost: bool,
+    ) -> Result<bool, LogError> {
         let (rt, dir) = (&self.rt, self.path_of(log));
-        let Some(note) = Note::read(rt, &dir).await? else { return Ok(false) };
+        let note = Note::read(rt, &dir).await?.filter(|it| is_lost || !it.is_of_incomplete());
+        let Some(note) = note else { return Ok(false) };
         let (old, new) = ((log.topic_id.0, log.partition), (heir.0, log.partition));
         for file in self.files_in(&dir).await? {
             if let Some(name) = Progress::renamed(&file.name.to_string_lossy(), old, new) {
@@ -278,7 +338,8 @@ impl LogDir {
         }
         // The heir's remote segments are copies with other ids.
         remove_if_there(rt, &dir.join(CATALOG_FILE)).await?;
-        self.write_note(&dir, Entry { topic_id: heir.0.0, ..note.entry }).await?;
+        let entry = Entry { topic_id: heir.0.0, ..note.entry };
+        self.write_note(&dir, &Note::of_deletion(entry)).await?;
         let path = dir.join(METADATA_FILE);
         let written = rt.replace_file(&path, &metadata_text(heir)).await;
         written.map(|()| true).map_err(|error| LogError::io("write", &path, &error))
@@ -288,24 +349,35 @@ impl LogDir {
     pub fn kept_offsets<'a>(&'a self, log: &'a KeptLog) -> LocalBoxFuture<'a, Option<KeptOffsets>> {
         Box::pin(async move {
             let dir = self.path_of(log);
-            let entry = Note::read(&self.rt, &dir).await.ok()??.entry;
+            let note = Note::read(&self.rt, &dir).await.ok()??;
+            let (is_incomplete, entry) = (note.is_of_incomplete(), note.entry);
             let files = self.files_in(&dir).await.ok()?;
             let kinds = files.iter().filter_map(|it| FileKind::parse(it.name.to_str()?));
             let local_start = kinds.filter(|it| it.0 == FileKind::Log).map(|it| it.1).min()?;
             let committed_end = entry.offset.min(entry.high_watermark);
-            Some(KeptOffsets { log_start: entry.log_start, local_start, committed_end })
+            Some(KeptOffsets {
+                log_start: entry.log_start,
+                local_start,
+                committed_end,
+                is_incomplete,
+            })
         })
     }
 
-    /// Gives a kept log its size, unless it has one.
-    pub fn measure_kept<'a>(&'a self, log: &'a KeptLog) -> LocalBoxFuture<'a, ()> {
+    /// Gives a kept log its size and finds out whether it is incomplete, unless that is done. Returns it with both.
+    pub fn measure_kept<'a>(&'a self, log: &'a KeptLog) -> LocalBoxFuture<'a, KeptLog> {
         Box::pin(async move {
+            let (mut log, dir) = (log.clone(), self.path_of(log));
             if log.bytes.is_none() {
-                let files = self.files_in(&self.path_of(log)).await.unwrap_or_default();
+                let files = self.files_in(&dir).await.unwrap_or_default();
+                log.bytes = Some(files.iter().map(|it| it.len).sum());
+                let note = Note::read(&self.rt, &dir).await;
+                log.is_incomplete = note.is_ok_and(|it| it.is_none_or(|it| it.is_of_incomplete()));
                 if let Some(listed) = self.contents.kept.lists().logs.get_mut(&log.key()) {
-                    listed.bytes = Some(files.iter().map(|it| it.len).sum());
+                    listed.clone_from(&log);
                 }
             }
+            log
         })
     }
 
@@ -348,14 +420,13 @@ impl LogDir {
         self.measure_kept(&log).await;
     }
 
-    async fn write_note(&self, dir: &Path, entry: Entry) -> Result<(), LogError> {
+    async fn write_note(&self, dir: &Path, note: &Note) -> Result<(), LogError> {
         let path = dir.join(Note::FILE);
-        let written = self.rt.replace_file(&path, &Note::of_deletion(entry).encode()).await;
+        let written = self.rt.replace_file(&path, &note.encode()).await;
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 
-    async fn move_dir(&self, from: &Path, to: &Path) -> Result<(), LogError> {
-        self.rt.rename(from, to).await.map_err(|error| LogError::io("rename", from, &error))?;
+    async fn sync_names(&self) -> Result<(), LogError> {
         let synced = self.rt.sync_dir(self.path()).await;
         synced.map_err(|error| LogError::io("sync", self.path(), &error))
     }

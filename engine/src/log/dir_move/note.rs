@@ -37,6 +37,15 @@ impl Note {
         Self { from: [0; 16], id: [0; 16], entry }
     }
 
+    /// The same for a log that may lack any of its records.
+    pub(crate) fn of_incomplete(entry: Entry) -> Self {
+        Self { from: [1; 16], ..Self::of_deletion(entry) }
+    }
+
+    pub(crate) fn is_of_incomplete(&self) -> bool {
+        self.is_of_deletion() && self.from != [0; 16]
+    }
+
     pub(crate) fn is_of_deletion(&self) -> bool {
         self.id == [0; 16]
     }

@@ -160,15 +160,15 @@ impl Serve<BrokerCore> for DeletePartitions {
                     let open =
                         core.partitions.open(key).ok().filter(|_| removal == Removal::Delete);
                     open.iter().for_each(|it| it.release_remote_segments());
-                    if let Some(deleted) = deleted.as_ref().filter(|_| open.is_none()) {
-                        kept::keep_offline(&core, deleted, key).await;
-                    }
-                    match deleted.clone().zip(open) {
-                        Some(log) => {
+                    match (deleted.clone(), open) {
+                        (Some(deleted), Some(open)) => {
                             detach(&core, topic, key);
-                            logs.push(log);
+                            logs.push((deleted, open));
                         }
-                        None => delete(&core, topic, partition, removal).await,
+                        (Some(deleted), None) if kept::keep_offline(&core, &deleted, key).await => {
+                            detach(&core, topic, key);
+                        }
+                        _ => delete(&core, topic, partition, removal).await,
                     }
                     pace.visit(1).await;
                 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::BrokerId;
 use net_core::calls::metadata::ProposeError;
 use net_core::peer::PeerResponse;
 use replication::controller::names::CLUSTER_METADATA;
@@ -31,6 +32,11 @@ impl ControllerCore {
             true => Ok(replica.committed(|loader| loader.image().clone())),
             false => Err(ProposeError::Unreachable("this node's metadata is behind".to_owned())),
         }
+    }
+
+    /// The node because of which no deleted topic is kept, by the voters that this node knows. Runs on core 0.
+    pub fn older_node(&self, image: &Image) -> Option<BrokerId> {
+        self.quorum.replica.get()?.older_node(image)
     }
 
     async fn remote_high_watermark(&self) -> Result<i64, ProposeError> {

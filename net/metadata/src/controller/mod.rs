@@ -189,7 +189,8 @@ impl ActiveController {
         let activated = self
             .replica
             .committed(|loader| Controller::activate(now, options, loader, next, bootstrap));
-        let (controller, first) = activated?;
+        let (mut controller, first) = activated?;
+        controller.set_voters(self.replica.voter_ids());
         *self.state.borrow_mut() = Some(controller);
         Ok(first)
     }

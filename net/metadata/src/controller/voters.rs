@@ -115,6 +115,7 @@ impl ActiveController {
         let written = self.replica.change_voters(self.epoch, change).await.map_err(to_failure)?;
         if let (Some(_), Some(controller)) = (written, &mut *self.state.borrow_mut()) {
             controller.go_on_at(self.replica.end(), self.replica.kraft_version());
+            controller.set_voters(self.replica.voter_ids());
         }
         Ok(written)
     }

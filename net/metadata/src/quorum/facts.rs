@@ -38,6 +38,7 @@ impl MetadataReplica {
             disputed_by: self.disputed_by().map_or(-1, |id| id.0),
             conflicts: self.conflicts(),
             log_failure: self.log_failure(),
+            older_node: self.older_node(&self.image()).map_or(-1, |id| id.0),
             ..QuorumFacts::default()
         };
         if let Some(led) = quorum.describe(now_ms) {

@@ -4,6 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch};
+use replication::controller::kept;
+use replication::image::Image;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEntryStatus, VoterRejection};
 
 use super::{MetadataReplica, Proposal, monotonic};
@@ -17,6 +19,16 @@ impl MetadataReplica {
     /// How many voters there are.
     pub fn voters(&self) -> usize {
         self.quorum.borrow().voters().voters.len()
+    }
+
+    /// The ids in the newest voter set.
+    pub(crate) fn voter_ids(&self) -> Vec<BrokerId> {
+        self.quorum.borrow().voters().ids().collect()
+    }
+
+    /// See [`kept::older_node`].
+    pub fn older_node(&self, image: &Image) -> Option<BrokerId> {
+        kept::older_node(image, &self.voter_ids())
     }
 
     /// Whether a replica is in the newest voter set, committed or not.

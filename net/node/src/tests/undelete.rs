@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use engine::rt::sim::Crash;
+use engine::rt::sim::{Crash, DiskOp};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
@@ -39,6 +39,28 @@ pub(super) fn trouble(report: &ManageTierResponse) -> String {
 fn undelete(node: &Whole, topic: &str, new_name: Option<&str>) -> String {
     let new_name = new_name.map(str::to_owned);
     trouble(&manage(node, ManageTierRequest { new_name, ..request(action::UNDELETE, topic) }))
+}
+
+fn undelete_with_gaps(node: &Whole) -> String {
+    trouble(&manage(node, ManageTierRequest { keeps_gaps: true, ..request(action::UNDELETE, "t") }))
+}
+
+/// Removes the kept replica of `t-0`.
+fn lose_first_partition(node: &Whole) {
+    wait(node, 1);
+    let dir = kept_dirs(node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
+    let path = Path::new("/data").join(dir);
+    node.on_node(|rt| async move { rt.remove_dir_all(&path).await }).expect("it exists");
+}
+
+/// Restarts the node so that it cannot open `t-0`.
+fn take_first_partition_offline(node: &mut Whole) {
+    let path = Path::new("/data/t-0/partition.metadata");
+    node.on_node(|rt| async move { rt.replace_file(path, b"version: 9\n").await })
+        .expect("it is written");
+    assert!(node.stop().iter().all(Result::is_ok));
+    node.boot();
+    assert_ne!(read(node, "t", 1).0, ErrorCode::NONE);
 }
 
 fn delete_now(node: &Whole, topic: &'static str) {
@@ -166,6 +188,77 @@ fn the_files_go_after_a_purge_and_at_the_end_of_the_grace_period() {
         assert_eq!((listed(&node), kept_dirs(&node)), (vec![], vec![]));
         assert!(undelete(&node, "t", None).contains("no deleted topic t is kept"));
     }
+}
+
+#[test]
+fn a_replica_that_was_offline_or_fails_at_the_deletion_comes_back_only_with_keep_gaps() {
+    for is_offline in [true, false] {
+        let mut node = filled(&[]);
+        let records = read(&node, "t", 1);
+        match is_offline {
+            true => take_first_partition_offline(&mut node),
+            false => {
+                let note = Path::new("/data/t-0/moved.odradek.tmp");
+                node.world.fail_next(node.node, note, DiskOp::Write, libc::EIO);
+            }
+        }
+        delete_now(&node, "t");
+        wait(&node, 3);
+        assert_eq!((listed(&node), kept_dirs(&node).len()), (vec![("t".to_owned(), false)], 3));
+        assert!(undelete(&node, "t", None).contains("--keep-gaps brings back the rest"));
+        let problems = undelete_with_gaps(&node);
+        assert!(problems.contains("t-0 completely, so it has only the records of"), "{problems}");
+        assert_eq!(read(&node, "t", 1), records);
+        assert_eq!(read(&node, "t", 0).0, ErrorCode::OFFSET_OUT_OF_RANGE);
+        assert_eq!((listed(&node), kept_dirs(&node)), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn a_purge_and_the_expiry_reach_a_replica_that_was_offline() {
+    for is_purged in [true, false] {
+        let mut node = filled(&["odradek.tier.delete.grace.ms=10000"]);
+        take_first_partition_offline(&mut node);
+        delete_now(&node, "t");
+        wait(&node, 3);
+        assert_eq!(kept_dirs(&node).len(), 3);
+        if is_purged {
+            assert_eq!(trouble(&manage(&node, request(action::PURGE, "t"))), "");
+        }
+        wait(&node, if is_purged { 3 } else { 10 });
+        assert_eq!(kept_dirs(&node), [""; 0]);
+    }
+}
+
+#[test]
+fn keep_gaps_brings_back_the_other_partitions_and_begins_a_lost_one_empty() {
+    let node = filled(&[]);
+    let second = async |client: &mut Client| produce(client, "t", 1, &["x"]).await;
+    assert_eq!(with_client(&node, second), (ErrorCode::NONE, 0));
+    delete_now(&node, "t");
+    lose_first_partition(&node);
+    let problems = undelete_with_gaps(&node);
+    assert!(problems.contains("t-0 completely, so it begins empty"), "{problems}");
+    assert_eq!(with_client(&node, second), (ErrorCode::NONE, 1));
+    let first = with_client(&node, async |client| produce(client, "t", 0, &["x"]).await);
+    assert_eq!((first, listed(&node)), ((ErrorCode::NONE, 0), vec![]));
+}
+
+#[test]
+fn a_lost_partition_of_a_tiered_topic_keeps_its_uploaded_records() {
+    let node = tier::start(&[]);
+    tier::create(&node, "t", ("local.retention.bytes", "1"));
+    tier::fill(&node, "t", 3, 0);
+    let oldest = || with_client(&node, async |it| fetch(it, "t", 0, 0, 1_000).await);
+    let records = oldest().2;
+    delete_now(&node, "t");
+    lose_first_partition(&node);
+    let problems = undelete_with_gaps(&node);
+    assert!(problems.contains("has only its uploaded records"), "{problems}");
+    wait(&node, 40);
+    let (code, end, found) = oldest();
+    assert_eq!((code, end), (ErrorCode::NONE, 2));
+    assert!(found == records && records.len() > 20_000);
 }
 
 #[test]

@@ -8,9 +8,7 @@ use engine::tier::record::SegmentState;
 use lean::{Sort, SortedMap, SortedSet, join_all};
 use net_core::calls::Failure;
 use operations::words;
-use replication::controller::kept::{
-    Deleted, DeletedPartition, grace_end, not_kept_beside, older_node,
-};
+use replication::controller::kept::{Deleted, DeletedPartition, grace_end, not_kept_beside};
 use replication::controller::restore::Undelete;
 use replication::controller::tier::deleted_at;
 use replication::features::KEEPS_DELETED;
@@ -18,6 +16,7 @@ use replication::image::Image;
 use wire::msg::manage_tier::{
     DeletedTopic, KeptReplica, ManageTierRequest, ManageTierResponse, action,
 };
+use wire::record::backup::LostPartition;
 
 pub(super) use self::parts::{call_part, serve_part};
 use crate::check::Ledgers;
@@ -92,26 +91,44 @@ impl Holders {
         partition: &'a DeletedPartition,
     ) -> impl Iterator<Item = &'a KeptReplica> {
         let all = self.replicas.get(&(topic, index)).into_iter().flatten();
-        all.filter(|(broker, _)| partition.complete.contains(broker)).map(|(_, replica)| replica)
+        all.filter(|(broker, it)| partition.complete.contains(broker) && !it.is_incomplete)
+            .map(|(_, replica)| replica)
     }
 
-    /// Why a partition would get no leader, or one that lacks records.
+    /// The partitions without a complete replica, each with the brokers that have a part of it.
+    pub(super) fn lost(&self, topic: TopicId, layout: &[DeletedPartition]) -> Vec<LostPartition> {
+        let mut lost = Vec::new();
+        for (index, partition) in (0..).zip(layout) {
+            if self.complete(topic, index, partition).next().is_none() {
+                let all = self.replicas.get(&(topic, index)).into_iter().flatten();
+                let holders = all.map(|it| it.0).filter(|id| partition.replicas.contains(id));
+                let holders = holders.map(|id| id.0).collect();
+                lost.push(LostPartition { index, holders, start: String::new() });
+            }
+        }
+        lost
+    }
+
+    /// Why a partition would get no leader, or one that lacks records. If the operator `accepts_losses`, a lost
+    /// partition is an obstacle only while a broker that may have a part of it does not respond.
     pub(super) fn obstacle(
         &self,
         task: Task<'_>,
         image: &Image,
-        deleted: &Deleted,
-        layout: &[DeletedPartition],
+        (deleted, layout): (&Deleted, &[DeletedPartition]),
+        accepts_losses: bool,
     ) -> Option<String> {
-        if let Some(node) = older_node(image) {
+        if let Some(node) = task.core.broker.controller.older_node(image) {
             return Some(format!(
                 "node {node} is Apache Kafka or Odradek 0.3; upgrade or remove it"
             ));
         }
         let config = TopicConfig::effective(&task.core.config(), &deleted.configs(image));
+        let silent = |ids: &[BrokerId]| -> Vec<i32> {
+            ids.iter().filter(|id| !self.responded.contains(id)).map(|id| id.0).collect()
+        };
         (0..).zip(layout).find_map(|(index, partition)| {
-            let absent = partition.complete.iter().filter(|id| !self.responded.contains(id));
-            let absent: Vec<_> = absent.map(|id| id.0).collect();
+            let absent = silent(&partition.complete);
             // An election compares this many logs, because any one may have lost records unnoticed.
             let needed = partition.complete.len().min(config.min_insync_replicas as usize);
             let has_replica = self.complete(deleted.id, index, partition).next().is_some();
@@ -121,11 +138,20 @@ impl Holders {
                     "partition {index} needs brokers that were in sync and do not respond; start {}",
                     words::ids(&absent)
                 )),
+                _ if accepts_losses => {
+                    let absent = Some(silent(&partition.replicas)).filter(|it| !it.is_empty())?;
+                    Some(format!(
+                        "brokers that do not respond may have a part of the lost partition {index}; start or \
+                         remove {}",
+                        words::ids(&absent)
+                    ))
+                }
                 _ if partition.complete.is_empty() => Some(format!(
-                    "partition {index} had all its records only on brokers that have left the cluster"
+                    "partition {index} had all its records only on brokers that have left the cluster; {REST}"
                 )),
                 (_, true) => Some(format!(
-                    "no broker that was in sync still has partition {index}; their events and logs say why"
+                    "no broker that was in sync still has partition {index} completely, and their events and \
+                     logs say why; {REST}"
                 )),
             }
         })
@@ -161,8 +187,10 @@ async fn listed_by(
 /// The deleted topics on the disks and in the store, as one list.
 pub(super) async fn list(task: Task<'_>) -> Result<ManageTierResponse, String> {
     let (core, mut ledgers) = (task.core, Ledgers::default());
-    let (older, grace_ms) =
-        (older_node(&core.image()), core.config().tier_settings().delete_grace_ms);
+    let (older, grace_ms) = (
+        core.broker.controller.older_node(&core.image()),
+        core.config().tier_settings().delete_grace_ms,
+    );
     task.report.count("grace_ms", if older.is_none() { grace_ms } else { 0 });
     older.into_iter().for_each(|node| task.report.note("older_node", not_kept_beside(node)));
     if task.request.is_dry_run {
@@ -183,7 +211,9 @@ pub(super) async fn list(task: Task<'_>) -> Result<ManageTierResponse, String> {
             Some(undelete) => {
                 Some(format!("its undelete as topic {} is not finished; repeat it", undelete.name))
             }
-            None => holders.obstacle(task, &image, it, &it.layout(&image).unwrap_or_default()),
+            None => {
+                holders.obstacle(task, &image, (it, &it.layout(&image).unwrap_or_default()), false)
+            }
         };
         let due_ms = grace_end(&config, it.deleted_ms, now_ms)
             .filter(|_| Undelete::of(&image, it.id).is_none());
@@ -225,5 +255,6 @@ pub(super) async fn list(task: Task<'_>) -> Result<ManageTierResponse, String> {
     Ok(ManageTierResponse { deleted, ..task.report.response() })
 }
 
+const REST: &str = "--keep-gaps brings back the rest";
 const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 const SETTLE_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);

@@ -46,7 +46,12 @@ pub(super) async fn commit(job: impl Into<Task<'_>>, step: RestoreStep) -> Resul
 async fn send(job: Task<'_>, step: RestoreStep) -> Result<Vec<String>, String> {
     let link = ControllerLink::of(&job.core.broker.controller);
     let sent = persist(job, async || link.forward(RestoreMetadata::of(step.clone())).await);
-    match sent.await.and_then(|outcome| outcome.map_err(Failure::from)) {
+    let sent = sent.await.map(|outcome| outcome.map_err(Failure::from));
+    let is_rejected = matches!(&sent, Ok(Err(failure)) if !failure.code.is_retriable());
+    if !step.validate_only && !is_rejected {
+        job.report.note_change();
+    }
+    match sent.flatten() {
         Err(failure) if failure.code == ErrorCode::INVALID_REPLICATION_FACTOR => {
             Err(format!("{failure} Start more brokers, or give --replication-factor."))
         }

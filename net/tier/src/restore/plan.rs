@@ -305,6 +305,7 @@ pub(super) fn plan_topic(
         configs: configs.into_iter().map(|(name, value)| RestoredConfig { name, value }).collect(),
         partitions,
         was_mirrored: old.was_mirrored,
+        lost: Vec::new(),
     };
     Ok(Topic { new, logs, saved: Vec::new(), later: Vec::new() })
 }

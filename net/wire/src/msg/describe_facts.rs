@@ -416,6 +416,8 @@ wire! {
         /// That is so because a running clock has jumped, and not because of a downtime.
         has_clock_jumped: bool [0.., tag 25],
         set_aside: Vec<SetAsideFacts> [0.., tag 26],
+        /// How far `clock_ms` is behind the time with which the node dates deletions and tombstones.
+        clock_behind_ms: i64 [0.., tag 27],
     }
 
     /// The files and stray partitions that are set aside in one log directory.
@@ -513,6 +515,8 @@ wire! {
         disputed_by: i32 [0.., tag 1] = -1,
         /// The conflicts that this node is part of, on either side.
         conflicts: Vec<HistoryConflict> [0.., tag 2],
+        /// A broker or a voter because of which no deleted topic is kept.
+        older_node: i32 [0.., tag 3] = -1,
     }
 
     /// A node and an active controller of one cluster have committed different metadata.
@@ -557,6 +561,10 @@ wire! {
         is_joinable: bool,
         /// For how much longer retention and compaction are on hold.
         retention_hold_ms: i64 [0.., tag 0],
+        /// Deleted topics have no grace period.
+        are_deletions_final: bool [0.., tag 1],
+        /// How far the latest deletion of a kept topic is dated ahead of this node's time.
+        deletion_ahead_ms: i64 [0.., tag 2],
     }
 
     /// A node in the metadata.

@@ -119,6 +119,8 @@ wire! {
         local_start: i64,
         /// The records below this offset were committed and synced.
         committed_end: i64,
+        /// It had failed or was offline at the deletion, so it may lack any of its records.
+        is_incomplete: bool [0.., tag 0],
     }
 
     /// A figure of the report. Each kind of finding has one too.

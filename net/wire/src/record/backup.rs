@@ -48,6 +48,17 @@ wire! {
         partitions: Vec<RestoredPartition>,
         /// As in [`BackupTopic`].
         was_mirrored: bool [0.., tag 0],
+        /// For a topic that inherits its replicas: the partitions that come back without all their records.
+        lost: Vec<LostPartition> [0.., tag 1],
+    }
+
+    /// A partition of a deleted topic that no broker has kept completely.
+    struct LostPartition {
+        index: i32,
+        /// The brokers that have a part of it.
+        holders: Vec<i32>,
+        /// As in [`RestoredPartition`].
+        start: String,
     }
 
     /// A config override of a topic.

@@ -80,7 +80,7 @@ impl Controller {
         let mut create = |rejections: &mut Vec<String>| {
             self.check_undeletable(&undelete, topic)?;
             match topic.partitions.is_empty() {
-                true => self.inherit_topic(source, topic, rejections),
+                true => self.inherit_topic(turn, source, topic, rejections),
                 false => self.restore_topic(turn, topic, rejections),
             }
         };

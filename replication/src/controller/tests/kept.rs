@@ -1,8 +1,9 @@
-use wire::record::backup::{RestoredTopic, phase};
+use wire::record::backup::{LostPartition, RestoredTopic, phase};
 
 use super::*;
 use crate::controller::kept::{Deleted, State, TOPICS_MAX};
-use crate::controller::restore::Undelete;
+use crate::controller::restore::{Undelete, is_lost};
+use crate::controller::tier::config_record;
 use crate::features::KEEPS_DELETED;
 
 const PROTECTION: &str = "odradek.deletion.protection";
@@ -104,6 +105,73 @@ fn nothing_is_kept_or_protected_or_undeleted_beside_an_older_node() {
     assert!(step(&mut world, before, phase::UNDELETE_BEGUN).is_err_and(|it| it.contains("node 2")));
     assert_eq!(create(&mut world, "q", &[1], Some(PROTECTION)), Err(ErrorKind::InvalidConfig));
     assert_eq!(delete(&mut world, &[protected], 0), Err(ErrorKind::PolicyViolation));
+}
+
+#[test]
+fn an_older_controller_counts_only_while_it_votes() {
+    let mut world = keeping(1);
+    let former = crate::controller::activate::RegisterController {
+        id: BrokerId(9),
+        incarnation: Uuid([9; 16]),
+        endpoints: Vec::new(),
+        features: Vec::new(),
+    };
+    assert_eq!(world.controller.register_controller(&former).outcome, Ok(()));
+    for (voters, is_kept) in [(&[][..], false), (&[1, 9], false), (&[1], true)] {
+        world.controller.set_voters(voters.iter().copied().map(BrokerId).collect());
+        let id = create(&mut world, "t", &[1], None).expect("it is new");
+        assert_eq!(delete(&mut world, &[id], 0), Ok(()));
+        assert_eq!(Deleted::of(world.controller.image(), id).is_some(), is_kept, "{voters:?}");
+    }
+    assert!(create(&mut world, "p", &[1], Some(PROTECTION)).is_ok());
+}
+
+#[test]
+fn a_topic_with_more_partitions_than_one_request_creates_comes_back() {
+    let mut world = keeping(1);
+    let id = create(&mut world, "t", &[1], None).expect("it is new");
+    let (image, version) = (world.controller.image(), world.controller.metadata_version());
+    let first = image.topics().partition(id, PartitionId(0)).expect("it exists");
+    let record = |index| crate::image::partition_record(id, PartitionId(index), first, version);
+    let records = (1..=10_000).map(|index| record(index).into()).collect();
+    drop(world.controller.decide(records, ()));
+    assert_eq!(delete(&mut world, &[id], 0), Ok(()));
+    for phase in [phase::UNDELETE_BEGUN, phase::UNDELETE_CREATED] {
+        assert_eq!(step(&mut world, id, phase), Ok(()));
+    }
+    let back = world.controller.image().topics().get(HEIR).expect("it is back");
+    assert_eq!(back.partition_count(), 10_001);
+}
+
+#[test]
+fn a_topic_that_is_too_large_to_come_back_is_deleted_only_without_a_grace_period() {
+    let mut world = keeping(1);
+    let id = create(&mut world, "t", &[1], None).expect("it is new");
+    let resource = ConfigResource::topic("t");
+    let long = |nth| config_record(&resource, format!("key{nth}"), Some("x".repeat(32_000)));
+    drop(world.controller.decide((0..70).map(long).collect(), ()));
+    assert_eq!(delete(&mut world, &[id], 0), Err(ErrorKind::PolicyViolation));
+    let (key, none) = ("odradek.tier.delete.grace.ms".to_owned(), Some("0".to_owned()));
+    let record = config_record(&ConfigResource::cluster_default(), key, none);
+    drop(world.controller.decide(vec![record], ()));
+    assert_eq!(delete(&mut world, &[id], 0), Ok(()));
+}
+
+#[test]
+fn a_lost_partition_whose_brokers_have_left_begins_on_another() {
+    let mut world = keeping(2);
+    let id = create(&mut world, "t", &[2], None).expect("it is new");
+    assert_eq!(delete(&mut world, &[id], 0), Ok(()));
+    assert_eq!(world.controller.remove_node(BrokerId(2)).outcome, Ok(()));
+    assert!(step(&mut world, id, phase::UNDELETE_BEGUN).is_err_and(|it| it.contains("have left")));
+    for phase in [phase::UNDELETE_BEGUN, phase::UNDELETE_CREATED] {
+        let topic = RestoredTopic { lost: vec![LostPartition::default()], ..Default::default() };
+        let step = Undelete { source: id, copy: HEIR, name: "back".to_owned() }.step(phase, topic);
+        assert!(world.turn(|it, turn| it.restore(turn, &step)).outcome.is_ok());
+    }
+    let image = world.controller.image();
+    let it = image.topics().partition(HEIR, PartitionId(0)).expect("it is back");
+    assert!(it.leader == Some(BrokerId(1)) && is_lost(image, HEIR, PartitionId(0)));
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn with_topic(start: &str) -> RestoreStep {
         replication_factor: 1,
         configs: vec![config("remote.storage.enable"), config("of.a.newer.release")],
         partitions: vec![RestoredPartition { leader_epoch: 40, start: start.to_owned() }],
-        was_mirrored: false,
+        ..RestoredTopic::default()
     };
     RestoreStep { topics: vec![topic], next_producer_id: 9_000, ..step(phase::RUNNING) }
 }

@@ -16,7 +16,7 @@ use net_core::core::Core;
 use net_core::core::events::Event;
 use net_core::core::partitions::{OfflineCause, OwnedPartition};
 use replication::controller::kept::{Deleted, State};
-use replication::controller::restore::{Undelete, origin_of};
+use replication::controller::restore::{Undelete, is_lost, origin_of};
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{Delta, Image, Topic};
@@ -30,11 +30,15 @@ pub(super) fn is_wanted(image: &Image, deleted: &Deleted) -> bool {
     deleted.state == State::Kept || deleted.heir(image).is_some()
 }
 
-/// Keeps the logs that this core has served, many at a time so that they share syncs. One that cannot be kept is deleted.
+/// Keeps the logs that this core has served, many at a time so that they share syncs. One on a full disk is deleted.
 pub(super) async fn keep_open(core: &Core, logs: Vec<(Rc<Deleted>, Rc<Partition>)>) {
     let keep = async |(deleted, log): (Rc<Deleted>, Rc<Partition>)| {
-        let Err(error) = log.keep_deleted(deleted.deleted_ms).await else { return };
-        report_loss(core, &deleted.name, log.partition().0, &error.to_string());
+        let replica = (deleted.name.as_str(), log.partition().0);
+        match log.keep_deleted(deleted.deleted_ms).await {
+            Ok(None) => return,
+            Ok(Some(flaw)) => return report_incomplete(core, replica, &flaw.to_string()),
+            Err(error) => report_loss(core, replica, &error),
+        }
         if let Err(error) = log.delete().await {
             let partition = &*log.name();
             logging::error!(
@@ -46,35 +50,60 @@ pub(super) async fn keep_open(core: &Core, logs: Vec<(Rc<Deleted>, Rc<Partition>
     stream::iter(logs).map(keep).buffer_unordered(KEEPING_MAX).collect::<()>().await;
 }
 
-/// Before an offline replica is deleted: keeps it if this process has left its files alone, or else reports the loss.
-/// After a failure, nothing shows where its acknowledged records ended.
-pub(super) async fn keep_offline(core: &Core, deleted: &Deleted, key: PartitionKey) {
+/// Keeps the copies of an offline replica. Returns false if its directory has none, or one cannot be kept and must be
+/// deleted. After a failure, nothing shows where its acknowledged records ended, so it counts as incomplete.
+pub(super) async fn keep_offline(core: &Core, deleted: &Deleted, key: PartitionKey) -> bool {
     let Some(OwnedPartition::Offline { reason, cause, .. }) = core.partitions.owned(key) else {
-        return;
+        return false;
     };
     let (topic, partition) = (deleted.name.as_str(), key.partition.0);
     let holder = core.partitions.location(key).map(|it| it.holder);
-    if let (OfflineCause::NoStore, Some(HoldingDir::Dir(index))) = (cause, holder)
-        && core.dirs[index].topic_of(topic, partition).await == Some(deleted.id)
-    {
-        keep_unopened(core, &core.dirs[index], deleted, (topic, partition)).await;
-    } else {
-        report_loss(core, topic, partition, &format!("it is offline: {reason}"));
+    let (mut is_settled, mut has_failed) = (false, false);
+    for (index, dir) in core.dirs.iter().enumerate() {
+        let is_holder = holder == Some(HoldingDir::Dir(index));
+        if dir.failure().is_some() {
+            // The next start replays that directory's journal, and then keeps the replica or deletes it.
+            is_settled |= is_holder;
+            continue;
+        }
+        let is_its = match dir.topic_of(topic, partition).await {
+            Some(id) => id == deleted.id,
+            // What keeps the log from opening may hide its id too.
+            None if is_holder && dir.contents().knows(deleted.id, partition) => {
+                core.rt.exists(&dir.partition_path(topic, partition)).await.unwrap_or(true)
+            }
+            None => false,
+        };
+        if is_its {
+            let is_untouched = is_holder && matches!(cause, OfflineCause::NoStore);
+            let flaw = (!is_untouched).then(|| format!("it is offline: {reason}"));
+            let is_kept = keep_unopened(core, dir, deleted, (topic, partition), flaw).await;
+            is_settled |= is_holder;
+            has_failed |= !is_kept;
+        }
     }
+    is_settled && !has_failed
 }
 
+/// Returns whether the replica is kept. With a `flaw`, it is incomplete whatever its files show.
 async fn keep_unopened(
     core: &Core,
     dir: &Rc<LogDir>,
     deleted: &Deleted,
-    (topic, partition): (&str, i32),
+    replica @ (topic, partition): (&str, i32),
+    flaw: Option<String>,
 ) -> bool {
-    match dir.keep_unopened((topic, deleted.id), partition, deleted.deleted_ms).await {
-        Ok(true) => return true,
-        Ok(false) => report_loss(core, topic, partition, "nothing shows that it is complete"),
-        Err(error) => report_loss(core, topic, partition, &error.to_string()),
+    let kept =
+        dir.keep_unopened((topic, deleted.id), partition, deleted.deleted_ms, flaw.is_none()).await;
+    match &kept {
+        Ok(true) => {}
+        Ok(false) => {
+            let why = flaw.as_deref().unwrap_or("nothing shows where its records end");
+            report_incomplete(core, replica, why);
+        }
+        Err(error) => report_loss(core, replica, error),
     }
-    false
+    kept.is_ok()
 }
 
 /// At the start: keeps or removes a partition's directory if `image` remembers the deletion of its topic. Returns
@@ -88,7 +117,9 @@ pub(super) async fn settle_unopened(
     let id = dir.topic_of(topic, partition).await;
     let Some(deleted) = id.and_then(|id| Deleted::of(image, id)) else { return false };
     core.rt.report(|| Fact::Removed { topic: topic.to_owned(), partition });
-    if is_wanted(image, &deleted) && keep_unopened(core, dir, &deleted, (topic, partition)).await {
+    if is_wanted(image, &deleted)
+        && keep_unopened(core, dir, &deleted, (topic, partition), None).await
+    {
         return true;
     }
     let discarded = dir.discard(topic, partition).await;
@@ -102,9 +133,22 @@ pub(super) async fn settle_unopened(
     discarded.is_ok()
 }
 
-fn report_loss(core: &Core, topic: &str, partition: i32, why: &str) {
+fn report_loss(core: &Core, (topic, partition): (&str, i32), why: &LogError) {
     let broker = core.node.id;
     let text = format!("broker {broker} cannot keep {topic}-{partition} for an undelete: {why}");
+    report(core, topic, text);
+}
+
+fn report_incomplete(core: &Core, (topic, partition): (&str, i32), why: &str) {
+    let broker = core.node.id;
+    let text = format!(
+        "broker {broker} keeps {topic}-{partition}, but only `odradek topic undelete --keep-gaps` would use \
+         it, because it may lack records: {why}"
+    );
+    report(core, topic, text);
+}
+
+fn report(core: &Core, topic: &str, text: String) {
     if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
         logging::warn!(suppressed, "{text}");
     }
@@ -141,11 +185,12 @@ pub(super) async fn inherit(
     if origin_of(image, topic.id).is_none_or(|(_, partitions)| partition.0 >= partitions) {
         return Ok(Ok(()));
     }
-    dir.inherit_log((&topic.name, topic.id), partition).await?;
+    let is_given_up = is_lost(image, topic.id, partition);
+    dir.inherit_log((&topic.name, topic.id), partition, is_given_up).await?;
     let (me, Some(state)) = (core.node.id, topic.partition(partition)) else { return Ok(Ok(())) };
     // Once the undelete has ended, every partition has had a leader with its records.
-    let is_counted_on =
-        Undelete::of(image, topic.id).is_some() || state.last_known_elr.contains(&me);
+    let is_counted_on = state.last_known_elr.contains(&me)
+        || !is_given_up && Undelete::of(image, topic.id).is_some();
     // In the other cases a leader has the records, an operator has given them up, or the log has been here before.
     let may_be_empty = !is_counted_on
         || state.can_refill(me)
@@ -173,15 +218,21 @@ pub async fn list(core: &BrokerCore, only: &str) -> ManageTierResponse {
     for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
         for log in all.iter().flat_map(|it| dir.contents().kept.of(it.id, it.deleted_ms)) {
             pace.visit(1).await;
-            let bytes = i64::try_from(log.bytes.unwrap_or(0)).unwrap_or(i64::MAX);
-            let (topic_id, partition) = (log.topic_id.0, log.partition);
-            let replica = KeptReplica { topic_id, partition, bytes, ..KeptReplica::default() };
+            let log = dir.measure_kept(&log).await;
+            let mut replica = KeptReplica {
+                topic_id: log.topic_id.0,
+                partition: log.partition,
+                bytes: i64::try_from(log.bytes.unwrap_or(0)).unwrap_or(i64::MAX),
+                is_incomplete: log.is_incomplete,
+                ..KeptReplica::default()
+            };
             if only.is_empty() {
                 kept.push(replica);
             } else if let Some(it) = dir.kept_offsets(&log).await {
-                let (log_start, local_start) = (it.log_start, it.local_start);
-                let committed_end = it.committed_end;
-                kept.push(KeptReplica { log_start, local_start, committed_end, ..replica });
+                (replica.log_start, replica.local_start) = (it.log_start, it.local_start);
+                (replica.committed_end, replica.is_incomplete) =
+                    (it.committed_end, it.is_incomplete);
+                kept.push(replica);
             }
         }
     }

@@ -18,7 +18,14 @@ impl Cluster {
     }
 
     fn job(&self, via: usize, action: i8) -> String {
-        let mut request: ManageTierRequest = request(action, "t");
+        self.run_job(via, request(action, "t"))
+    }
+
+    fn undelete_with_gaps(&self) -> String {
+        self.run_job(1, ManageTierRequest { keeps_gaps: true, ..request(action::UNDELETE, "t") })
+    }
+
+    fn run_job(&self, via: usize, mut request: ManageTierRequest) -> String {
         self.world.client_rt().fill_random(&mut request.job_id.0);
         self.client(via, async move |mut client| {
             loop {
@@ -83,6 +90,48 @@ fn one_copy_of_the_isr_is_enough_and_none_is_not() {
             cluster.expect_all_records();
         }
     }
+}
+
+#[test]
+fn keep_gaps_elects_what_is_left_of_a_lost_partition() {
+    for has_checkpoints in [true, false] {
+        let mut cluster = Cluster::start(&[KEEP_ALL]).filled();
+        cluster.kill(3);
+        cluster.expect(SOON, |it| has_left(it, 3));
+        cluster.delete(1);
+        (1..=2).for_each(|node| cluster.lose_copy(node));
+        assert!(cluster.undelete_with_gaps().contains("start or remove 3"));
+        if !has_checkpoints {
+            let files = cluster.on_disk(3, async |rt| rt.list_dir(Path::new("/data")).await);
+            let is_checkpoint =
+                |name: &str| name.ends_with(".checkpoint") && name.starts_with("odradek-");
+            let names = files.into_iter().filter_map(|it| it.name.into_string().ok());
+            let names: Vec<_> = names.filter(|it| is_checkpoint(it)).collect();
+            assert!(!names.is_empty());
+            for path in names.into_iter().map(|it| Path::new("/data").join(it)) {
+                cluster.on_disk(3, async move |rt| rt.remove_file(&path).await);
+            }
+        }
+        cluster.boot(3);
+        let problems = cluster.undelete_with_gaps();
+        assert!(problems.contains("incomplete replica among broker 3"), "{problems}");
+        assert_eq!(state().leader, Some(BrokerId(3)));
+        cluster.expect_all_records();
+    }
+}
+
+#[test]
+fn keep_gaps_begins_a_partition_empty_that_all_brokers_have_lost() {
+    let cluster = Cluster::start(&[KEEP_ALL]).filled();
+    cluster.delete(1);
+    (1..=3).for_each(|node| cluster.lose_copy(node));
+    let problems = cluster.undelete_with_gaps();
+    assert!(
+        problems.contains("begins empty") && !problems.contains("does not serve"),
+        "{problems}"
+    );
+    let leader = usize::try_from(state().leader.expect("there is one").0).expect("positive");
+    assert_eq!((cluster.produce(leader, "record"), state().isr.len()), (ErrorCode::NONE, 3));
 }
 
 #[test]

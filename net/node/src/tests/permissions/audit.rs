@@ -14,6 +14,7 @@ use registry_service::Caller;
 use wire::api_key::ApiKey as Api;
 use wire::error_code::ErrorCode;
 use wire::msg::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
 use wire::msg::sasl_authenticate::SaslAuthenticateRequest;
 use wire::msg::sasl_handshake::SaslHandshakeRequest;
 
@@ -169,6 +170,26 @@ fn is_complete(line: &str, user: &str, api: Api, response: &Response) -> bool {
     let parts =
         [format!(r#""user":"User:{user}""#), format!(r#""{}","resources":[{{"#, api.name())];
     parts.iter().all(|part| line.contains(part)) && line.contains(&outcome)
+}
+
+#[test]
+fn an_undelete_or_a_purge_that_is_rejected_has_failed() {
+    let it = Audited::start(&[BOTH], &[]);
+    let addr = it.cluster.broker(0);
+    for (nth, action) in [(1, action::UNDELETE), (2, action::PURGE)] {
+        let (job_id, topic) = (wire::primitives::Uuid([nth; 16]), Some("t".to_owned()));
+        let request = ManageTierRequest { action, job_id, topic, ..Default::default() };
+        let response = it.cluster.run(async move |rt| {
+            let mut admin = log_in(&rt, addr, "admin").await;
+            let response = admin.call(Api::ManageTier, 0, &request, |cur| {
+                ManageTierResponse::decode(cur, 0).expect("valid")
+            });
+            response.await.expect("a response")
+        });
+        assert!(response.error_message.is_some_and(|it| it.contains("no deleted topic t")));
+        let line = it.only_line();
+        assert!(line.contains(r#""outcome":"failed""#), "{line}");
+    }
 }
 
 #[test]

@@ -2,19 +2,20 @@
 //! work; this checks before that nothing is missing, and afterwards that all has come back.
 
 use config::TopicConfig;
-use engine::ids::TopicId;
+use engine::ids::{PartitionId, TopicId};
 use engine::tier::record::{RemoteSegment, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use net_core::calls::Failure;
 use operations::words;
 use replication::controller::kept::{Deleted, DeletedPartition, State};
-use replication::controller::restore::Undelete;
+use replication::controller::restore::{Undelete, is_lost};
 use replication::image::{ConfigMap, Image};
 use wire::msg::manage_tier::{ManageTierRequest, TierTopic, action};
 use wire::record::backup::{BackupTopic, RestoredConfig, RestoredTopic};
 
 use super::{
-    begin, check_with_controller, conclude, create, destination, end, read_records, readers, shares,
+    begin, check_with_controller, conclude, create, destination, end, lost, read_records, readers,
+    shares,
 };
 use crate::check::Ledgers;
 use crate::deleted::{self, Holders};
@@ -55,24 +56,30 @@ pub(super) async fn run(
     let undelete = destination(task, image, deleted.id, old)?;
     readers::check(task.core, old, &undelete.name)?;
     let layout = deleted.layout(image).ok_or_else(|| deleted::not_kept(old))?;
-    let configs = deleted.configs(image);
-    let is_tiered = TopicConfig::enables_tiering(&configs);
-    let may_have_remote_records = task.with_store().is_ok()
-        && !TopicConfig::effective(&task.core.config(), &configs).cleanup_policy.compact;
     let (name, topic_id) = (undelete.name.clone(), undelete.copy.0);
     let mut new = RestoredTopic { name, topic_id, ..RestoredTopic::default() };
     let (mut holders, mut segments, mut ledgers) = <(Holders, Vec<_>, Ledgers)>::default();
     let is_created = deleted.state != State::Kept;
-    if !is_created {
-        new.configs = new_configs(task, deleted, configs)?;
+    if is_created {
+        let is_given_up = |index: &i32| is_lost(image, undelete.copy, PartitionId(*index));
+        for index in (0..).take(layout.len()).filter(is_given_up) {
+            lost::report(task, &new.name, index, "may lack records");
+        }
+    } else {
+        let configs = deleted.configs(image);
+        new.configs = new_configs(task, deleted, configs.clone())?;
         holders = complete_holders(task, image, deleted, &layout).await?;
-        if is_tiered {
-            read_records(task.with_store()?, &mut ledgers).await?;
+        new.lost = holders.lost(deleted.id, &layout);
+        if TopicConfig::enables_tiering(&configs) {
+            let job = task.with_store()?;
+            read_records(job, &mut ledgers).await?;
             segments = remote_segments(task, deleted, (&holders, &layout), &ledgers)?;
-        } else if may_have_remote_records {
-            report_remote_records(task, deleted, (&holders, &layout));
+            segments.extend(lost::start_from_store(job, &ledgers, deleted, &mut new.lost).await?);
+        } else {
+            report_remote_records(task, deleted, &configs, (&holders, &layout));
         }
         check_with_controller(task, &undelete, &new).await?;
+        new.lost.iter().for_each(|it| lost::report(task, &new.name, it.index, &lost::remains(it)));
         describe(task, &new, deleted.id, (&holders, &layout), &segments);
     }
     let what = match *old == new.name {
@@ -88,17 +95,14 @@ pub(super) async fn run(
             if !segments.is_empty() {
                 // A disk may have needed its space during the copy.
                 holders = complete_holders(task, image, deleted, &layout).await?;
+                if holders.lost(deleted.id, &layout).len() != new.lost.len() {
+                    return Err("the brokers' replicas have changed during the copy".to_owned());
+                }
             }
         }
         create(task, &undelete, &new, old).await?;
         let shares = shares::restore(task, deleted, undelete.copy).await;
-        report.progress("waiting for the leaders");
-        let finished = stream::iter((0..).zip(&layout)).map(|(index, partition)| {
-            let due =
-                holders.complete(deleted.id, index, partition).map(|it| it.committed_end).max();
-            finish_partition(task, &new, (index, partition), due.unwrap_or(0))
-        });
-        finished.buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
+        finish_all(task, &new, deleted.id, (&holders, &layout)).await?;
         shares?;
         end(task, &undelete).await
     };
@@ -111,7 +115,7 @@ pub(super) async fn run(
     })
 }
 
-/// The replicas of the topic, if they suffice for every partition.
+/// The replicas of the topic, if they suffice for every partition, or the operator accepts that they do not.
 async fn complete_holders(
     task: Task<'_>,
     image: &Image,
@@ -120,10 +124,13 @@ async fn complete_holders(
 ) -> Result<Holders, String> {
     task.report.progress("looking for the replicas");
     let holders = Holders::of(task, image, Some(deleted.id)).await;
-    let Some(why) = holders.obstacle(task, image, deleted, layout) else { return Ok(holders) };
+    let Some(why) = holders.obstacle(task, image, (deleted, layout), task.request.keeps_gaps)
+    else {
+        return Ok(holders);
+    };
     let otherwise = match TopicConfig::enables_tiering(&deleted.configs(image)) {
         true => "; --from-store brings back the records that were uploaded",
-        false => "; if it is lost, the manual says how to save the other partitions",
+        false => "",
     };
     Err(format!("topic {} cannot come back whole: {why}{otherwise}", deleted.name))
 }
@@ -180,12 +187,13 @@ fn remote_segments(
 ) -> Result<Vec<(i32, RemoteSegment)>, String> {
     let mut segments = Vec::new();
     for (index, partition) in (0..).zip(layout) {
+        let replicas = || holders.complete(deleted.id, index, partition);
+        // A lost partition gets its segments by its start.
+        let Some(start) = replicas().map(|it| it.log_start).max() else { continue };
         let all = ledgers.catalog(deleted.id, index).into_iter().flat_map(|it| it.iter());
         let mut finished: Vec<_> =
             all.filter(|it| it.state == SegmentState::CopyFinished).collect();
         lean::Sort::cold_sort_by_key(&mut finished[..], |it| it.start);
-        let replicas = || holders.complete(deleted.id, index, partition);
-        let start = replicas().map(|it| it.log_start).max().unwrap_or(0);
         let reach =
             |at: i64, it: &RemoteSegment| if it.start <= at { at.max(it.end + 1) } else { at };
         let gap = finished.iter().fold(start, reach);
@@ -212,10 +220,13 @@ fn remote_segments(
 fn report_remote_records(
     task: Task<'_>,
     Deleted { name, id, .. }: &Deleted,
+    configs: &ConfigMap,
     (holders, layout): (&Holders, &[DeletedPartition]),
 ) {
     let mut replicas = (0..).zip(layout).flat_map(|(index, it)| holders.complete(*id, index, it));
-    if replicas.any(|it| it.local_start > it.log_start) {
+    let may_have_some = task.with_store().is_ok()
+        && !TopicConfig::effective(&task.core.config(), configs).cleanup_policy.compact;
+    if may_have_some && replicas.any(|it| it.local_start > it.log_start) {
         let text = format!(
             "topic {name} lacked remote.storage.enable=true, so its remote records stay in the store; \
              afterwards, `odradek tier undelete {name} --id {id} --as NEW-NAME` brings them back"
@@ -251,6 +262,29 @@ fn describe(
         }
     }
     task.report.topic(topic);
+}
+
+async fn finish_all(
+    task: Task<'_>,
+    new: &RestoredTopic,
+    source: TopicId,
+    (holders, layout): (&Holders, &[DeletedPartition]),
+) -> Result<(), String> {
+    task.report.progress("waiting for the leaders");
+    let finished = stream::iter((0..).zip(layout)).map(|(index, partition)| async move {
+        let due = holders.complete(source, index, partition).map(|it| it.committed_end).max();
+        let finished = finish_partition(task, new, (index, partition), due.unwrap_or(0)).await;
+        let (id, partition) = (TopicId(new.topic_id), PartitionId(index));
+        match finished {
+            // Its replicas may never open, which must not keep the undelete from ending.
+            Err(why) if task.core.with_image(|it| is_lost(it, id, partition)) => {
+                task.report.problem("lost_partition", why);
+                Ok(())
+            }
+            finished => finished,
+        }
+    });
+    finished.buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
 /// Waits for a partition's leader, checks that its log reaches the offset `due`, and ends its old transactions.

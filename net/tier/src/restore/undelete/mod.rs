@@ -13,6 +13,7 @@
 
 mod copy;
 mod from_disks;
+mod lost;
 mod readers;
 mod shares;
 
@@ -20,7 +21,7 @@ use engine::ids::{PartitionId, TopicId};
 use engine::log::RemoteStart;
 use engine::tier::names::ObjectKind;
 use engine::tier::record::{RemoteSegment, SegmentState};
-use lean::SortedSet;
+use lean::{SortedMap, SortedSet};
 use net_core::calls::Failure;
 use operations::words;
 use replication::controller::restore::{Undelete, start_of};
@@ -38,6 +39,7 @@ use wire::record::backup::{BackupTopic, RestoredTopic, phase};
 
 use super::apply::{abort_transactions, commit, leader, persist, until_published, validate};
 use super::losses::{self, Times};
+use super::partition::Log;
 use super::plan::{Topic, plan_topic, read_logs, unlisted};
 use crate::backup::{is_running, is_tiered};
 use crate::check::Ledgers;
@@ -142,6 +144,7 @@ async fn create(
         readers::check(task.core, old, &undelete.name)?;
         commit(task, undelete.step(phase::UNDELETE_CREATED, new.clone())).await?;
     }
+    task.report.note_change();
     until_published(task, exists).await
 }
 
@@ -290,13 +293,19 @@ fn destination(
     Ok(Undelete { source, copy: TopicId(id), name: name.to_owned() })
 }
 
-/// The topic as it comes back, but with its old name and id.
-async fn plan(job: Job<'_>, ledgers: &Ledgers, name: &str, id: TopicId) -> Result<Topic, String> {
-    let Job { core, request, report, .. } = job;
-    let (old, backup_ms) = last_backup(job, name, id).await?;
+/// The logs that the store has of the `wanted` partitions of a deleted topic.
+async fn stored_logs(
+    job: Job<'_>,
+    ledgers: &Ledgers,
+    old: &BackupTopic,
+    wanted: &dyn Fn(i32) -> bool,
+) -> Result<SortedMap<i32, Log>, String> {
+    let (name, id, report) = (&old.name, TopicId(old.topic_id), job.report);
     let mut inventory = Inventory::of_folder(job, &format!("{name}-{id}/")).await?;
     let stored = &mut inventory.topics.entry(id).or_default().partitions;
-    for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == id) {
+    stored.retain(|index, _| wanted(*index));
+    let own = ledgers.partitions().filter(|(key, _)| key.topic == id && wanted(key.partition.0));
+    for (key, (_, catalog)) in own {
         let (index, stored) = (key.partition, stored.entry(key.partition.0).or_default());
         for it in catalog.iter() {
             let manifest =
@@ -312,7 +321,20 @@ async fn plan(job: Job<'_>, ledgers: &Ledgers, name: &str, id: TopicId) -> Resul
             }
         }
     }
-    let logs = read_logs(job, std::slice::from_ref(&old), &inventory).await?.remove(&id.0);
+    let mut logs = read_logs(job, std::slice::from_ref(old), &inventory).await?;
+    Ok(logs.remove(&id.0).unwrap_or_default())
+}
+
+/// The topic as it comes back, but with its old name and id.
+async fn plan(job: Job<'_>, ledgers: &Ledgers, name: &str, id: TopicId) -> Result<Topic, String> {
+    let Job { core, request, report, .. } = job;
+    let (old, backup_ms) = last_backup(job, id).await?.unwrap_or_else(|| {
+        let text = "the backup lacks the topic, so it gets default configs with unlimited retention, and \
+                    only the partitions up to the last that has segments";
+        report.note("no_backup", text.to_owned());
+        (unlisted(name, id), 0)
+    });
+    let logs = Some(stored_logs(job, ledgers, &old, &|_| true).await?);
     let logs = logs.filter(|it| it.values().any(|log| !log.segments.is_empty()));
     let place = job.tier.config.place();
     let logs = logs.ok_or_else(|| format!("{place} has no intact segment of topic {name}"))?;
@@ -331,20 +353,14 @@ async fn plan(job: Job<'_>, ledgers: &Ledgers, name: &str, id: TopicId) -> Resul
 }
 
 /// What the newest backup knows of the topic, and the time of that backup.
-async fn last_backup(job: Job<'_>, name: &str, id: TopicId) -> Result<(BackupTopic, i64), String> {
+async fn last_backup(job: Job<'_>, id: TopicId) -> Result<Option<(BackupTopic, i64)>, String> {
     let Job { core, tier, report, .. } = job;
     let own = &folder::own_name(core).unwrap_or_default();
     let times = folder::survey(tier).await?.remove(own).unwrap_or_default().backups;
     let skipped = |why| report.note("damaged_backup", why);
-    let found = Folder { tier, name: own }.load(&times, skipped).await?.and_then(|it| {
+    Ok(Folder { tier, name: own }.load(&times, skipped).await?.and_then(|it| {
         let mut topics = it.backup.topics.into_iter().chain(it.backup.deleted_topics);
         Some((topics.find(|it| it.topic_id == id.0 && is_tiered(it))?, it.written_ms))
-    });
-    Ok(found.unwrap_or_else(|| {
-        let text = "the backup lacks the topic, so it gets default configs with unlimited retention, and \
-                    only the partitions up to the last that has segments";
-        report.note("no_backup", text.to_owned());
-        (unlisted(name, id), 0)
     }))
 }
 
