@@ -48,6 +48,12 @@ impl Clock {
             .unwrap_or(least)
     }
 
+    /// How far `dated_ms` is ahead of the time that this node [dates](Self::stamp_ms) by, or 0 if the two agree.
+    pub fn excess_ms(&self, now: Instant, wall_ms: i64, dated_ms: i64) -> i64 {
+        let stamp_ms = self.stamp_ms(now, wall_ms);
+        if is_ahead(dated_ms, stamp_ms) { dated_ms.saturating_sub(stamp_ms) } else { 0 }
+    }
+
     /// Whether the wall clock is ahead, and no downtime explains that.
     pub fn has_jumped(&self, now: Instant, wall_ms: i64) -> bool {
         self.ahead_ms(now, wall_ms) > 0 && !self.is_after_downtime.load(Ordering::Relaxed)

@@ -6,6 +6,7 @@ use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::rt::sim::Crash;
 use wire::error_code::ErrorCode;
+use wire::msg::describe_facts::{DescribeFactsRequest, section};
 
 use super::configs::alter;
 use super::groups::{commit_all, committed, find_coordinator};
@@ -173,6 +174,36 @@ fn a_single_node_believes_a_long_downtime_after_the_wait_and_a_jump_never() {
         assert_eq!(kept_alone(&node, 20), [!is_restarted; 2], "{is_restarted}");
         assert_eq!(producer_id(&node), id, "it was used after the jump");
     }
+}
+
+#[test]
+fn a_node_reports_what_it_dates_ahead_after_its_clock_was_set_back() {
+    let mut node = single_node();
+    // The node believes the wrong clock after the wait, and then restarts with the right one.
+    for by_ms in [MONTH_MS, -MONTH_MS] {
+        node.crash(Crash::Kill);
+        node.world.jump_wall_clock(node.node, by_ms);
+        node.boot();
+        node.world.run_for(Duration::from_secs(40));
+        with_client(&node, async |client, _| {
+            assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+            assert_eq!(super::undelete::delete(client, "t").await, ErrorCode::NONE);
+        });
+    }
+    // By how many days the node's clock is behind its dates, and the deletions are ahead of those.
+    let days = || {
+        node.world.run_for(Duration::from_secs(5));
+        let sections = section::NODE | section::CLUSTER;
+        let request = DescribeFactsRequest { sections, ..Default::default() };
+        let facts = with_client(&node, async move |it, _| super::facts::facts(it, &request).await);
+        [facts.node.clock_behind_ms, facts.cluster.deletion_ahead_ms].map(|it| it / 86_400_000)
+    };
+    assert_eq!(days().map(|it| it >= 29), [true, false]);
+    with_client(&node, async |client, _| {
+        let trust = ("odradek.clock.jump.wait.ms", 0, Some("0"));
+        assert!(alter(client, (4, ""), trust, false).await.0.is_ok());
+    });
+    assert_eq!(days(), [0, 29]);
 }
 
 #[test]

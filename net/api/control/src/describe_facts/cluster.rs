@@ -4,6 +4,7 @@ use engine::ids::{BrokerId, PartitionId};
 use lean::{SortedMap, SortedSet};
 use net_core::peer;
 use replication::controller::agreement::Agreement;
+use replication::controller::kept::{Deleted, State, grace_end};
 use replication::controller::leave::is_gone;
 use replication::controller::notes::Note;
 use replication::image::{ConfigResource, Endpoint, Image, Partition, Topic};
@@ -22,7 +23,12 @@ pub(super) async fn describe(
     room: &mut Room<'_>,
 ) -> ClusterFacts {
     let (cx, image) = (viewer.cx, viewer.cx.image());
+    let (now, wall_ms) = (cx.core.rt.now(), cx.core.rt.wall_ms());
+    let newest = Deleted::all(&image).into_iter().rfind(|it| it.state == State::Kept);
+    let ahead = |it: Deleted| cx.core.node.checks.clock.excess_ms(now, wall_ms, it.deleted_ms);
     let mut facts = ClusterFacts {
+        are_deletions_final: grace_end(&cx.core.config(), wall_ms, wall_ms).is_none(),
+        deletion_ahead_ms: newest.map_or(0, ahead),
         cluster_id: cx.core.node.cluster_id.clone(),
         nodes: nodes(cx, &image),
         is_joinable: Note::Joinable.is_set(&image),

@@ -407,6 +407,7 @@ fn node(core: &ApiCore, may_alter: bool) -> NodeFacts {
         clock_ms,
         clock_ahead_ms: core.node.checks.clock.ahead_ms(core.rt.now(), clock_ms),
         has_clock_jumped: core.node.checks.clock.has_jumped(core.rt.now(), clock_ms),
+        clock_behind_ms: core.node.checks.clock.stamp_ms(core.rt.now(), clock_ms) - clock_ms,
         set_aside: core.node.diagnostics.set_aside.lock().map(|it| it.clone()).unwrap_or_default(),
         is_broker: roles.broker,
         is_controller: roles.controller,
