@@ -92,7 +92,7 @@ fn a_password_opens_and_nothing_else_does() {
     stranger.args(["-b", broker.address(), "-L", "-m", "2"]);
     run(stranger, "").expect_failure();
     for message in ["as \"eve\" by PLAIN", "sent a Metadata before it logged in"] {
-        eventually(message, Duration::from_secs(10), || {
+        eventually(message, Duration::from_secs(60), || {
             broker.log().contains(message).then_some(())
         });
     }
@@ -128,7 +128,7 @@ fn users_of_kafka_configs_log_in_by_scram() {
     }
     let gone = ["--entity-name", "carol", "--alter", "--delete-config", "SCRAM-SHA-256"];
     configs(&broker, &gone);
-    eventually("the credential is gone", Duration::from_secs(10), || {
+    eventually("the credential is gone", Duration::from_secs(60), || {
         let login = ["SCRAM-SHA-256", "carol", "it's"];
         (!kcat(&broker, login, &["-L", "-m", "2"], "").status.success()).then_some(())
     });

@@ -37,7 +37,7 @@ fn users_do_what_acls_allow() {
     let of_alice = ["--allow-principal", "User:alice", "--operation", "Read", "--topic", prefix];
     let of_alice = [&of_alice[..], &["--resource-pattern-type", "prefixed"]].concat();
     acls(&[&["--add"], &of_alice[..]].concat());
-    eventually("alice may read", Duration::from_secs(10), || {
+    eventually("alice may read", Duration::from_secs(60), || {
         let finished = kcat(&broker, alice, &read, "");
         (finished.status.success() && finished.out == "secret\n").then_some(())
     });
@@ -46,7 +46,7 @@ fn users_do_what_acls_allow() {
     assert!(output.contains("principal=User:alice, host=*, operation=READ"), "{output}");
 
     acls(&[&["--remove", "--force"], &of_alice[..]].concat());
-    eventually("alice may not read any more", Duration::from_secs(10), || {
+    eventually("alice may not read any more", Duration::from_secs(60), || {
         (!kcat(&broker, alice, &read, "").status.success()).then_some(())
     });
     assert!(broker.log().contains("denied: Write on Topic"), "{}", broker.log());

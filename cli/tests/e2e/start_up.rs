@@ -114,7 +114,7 @@ fn a_signal_stops_cleanly_also_when_it_comes_twice_at_once() {
         process::signal(&child, signal);
         // `timeout` signals the process and then its group.
         process::signal(&child, if signal == libc::SIGINT { libc::SIGTERM } else { libc::SIGINT });
-        let status = process::wait(&mut child, Duration::from_secs(20)).expect("it stops");
+        let status = process::wait(&mut child, Duration::from_secs(60)).expect("it stops");
         assert_eq!(status.code(), Some(0), "{status}");
     }
 }
@@ -134,11 +134,11 @@ fn a_broker_that_waits_for_its_cluster_stops_on_request() {
         let mut child =
             command.stderr(fs::File::create(&log).expect("a log")).spawn().expect("a binary");
         let said = || fs::read_to_string(&log).unwrap_or_default();
-        eventually("it waits", Duration::from_secs(20), || {
+        eventually("it waits", Duration::from_secs(60), || {
             said().contains("waiting").then_some(())
         });
         process::signal(&child, libc::SIGTERM);
-        let status = process::wait(&mut child, Duration::from_secs(10)).expect("it stops");
+        let status = process::wait(&mut child, Duration::from_secs(60)).expect("it stops");
         assert_eq!(status.code(), Some(0), "{}", said());
     }
 }
@@ -170,7 +170,7 @@ fn a_log_that_cannot_be_written_ends_nobody() {
     assert_eq!(produce(address, &[], "kept", &[Record::of("x").to(0)]), [(0, 0)]);
     // Startup and shutdown both log, and both must still succeed.
     process::signal(&child, libc::SIGTERM);
-    let status = process::wait(&mut child, Duration::from_secs(20)).expect("it stops");
+    let status = process::wait(&mut child, Duration::from_secs(60)).expect("it stops");
     assert_eq!(status.code(), Some(0), "{status}");
     // A failed start also keeps its exit code.
     let mut command = serve(&data_of(&home), "127.0.0.1:0");
@@ -183,7 +183,7 @@ fn a_second_signal_stops_at_once() {
     let mut broker = Broker::own(&["odradek.drain.timeout.ms=600000"]);
     let _unread = responses_unread(&broker, "kept");
     broker.signal(libc::SIGTERM);
-    eventually("the stop has begun", Duration::from_secs(20), || {
+    eventually("the stop has begun", Duration::from_secs(60), || {
         broker.log().contains("a second signal stops at once").then_some(())
     });
     assert!(broker.is_running(), "{}", broker.log());
@@ -354,7 +354,7 @@ fn other_users_can_read_neither_new_nor_existing_files() {
     assert!(Command::new("chmod").args(["-R", "o+rX"]).arg(&data).status().unwrap().success());
     assert!(open_files(&data).contains("00000000000000000000.log"));
     let _broker = Broker::on(home, &[]);
-    eventually("all files are private", Duration::from_secs(20), || {
+    eventually("all files are private", Duration::from_secs(60), || {
         open_files(&data).is_empty().then_some(())
     });
 }

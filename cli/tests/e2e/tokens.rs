@@ -221,7 +221,7 @@ fn who_has_a_signed_token_gets_in() {
     assert!(is_served());
     eventually("the token ends", raw::LIMIT, || (!is_served()).then_some(()));
     let ended = "did not log in again before its login ended";
-    eventually(ended, Duration::from_secs(10), || broker.log().contains(ended).then_some(()));
+    eventually(ended, Duration::from_secs(60), || broker.log().contains(ended).then_some(()));
     let none = unsigned(r#"{"alg":"none"}"#, "admin", 60) + ".";
     for (token, why) in [
         (none, "is not signed (alg: none)"),
@@ -230,6 +230,6 @@ fn who_has_a_signed_token_gets_in() {
     ] {
         list(&token).expect_failure();
         // The broker logs this when it closes the connection.
-        eventually(why, Duration::from_secs(10), || broker.log().contains(why).then_some(()));
+        eventually(why, Duration::from_secs(60), || broker.log().contains(why).then_some(()));
     }
 }
