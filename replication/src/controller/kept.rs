@@ -77,12 +77,8 @@ pub fn grace_end(config: &Config, deleted_ms: i64, now_ms: i64) -> Option<i64> {
     (now_ms < if grace_ms == 0 { held_ms } else { due_ms }).then_some(due_ms)
 }
 
-<<<<<<< Updated upstream
-/// A registered node of Kafka or of Odradek 0.3. Neither keeps deleted topics.
-=======
-/// A broker or a voter that is Kafka or a release that keeps no deleted topics. A former controller stays registered,
+/// A broker or a voter of Kafka or of Odradek 0.3, which keep no deleted topics. A former controller stays registered,
 /// but cannot become active. If the `voters` are not known, all controllers count.
->>>>>>> Stashed changes
 #[must_use]
 pub fn older_node(image: &Image, voters: &[BrokerId]) -> Option<BrokerId> {
     let brokers = image.brokers().iter().filter(|it| !it.features.contains_key(KEEPS_DELETED));

@@ -23,7 +23,7 @@ fn final_deletions(survey: &Survey) -> Option<Problem> {
     let older = survey.nodes.values().flatten().map(|it| it.quorum.older_node).find(|id| *id >= 0);
     let (why, fix) = match older {
         Some(id) => (
-            format!("node {id} is Apache Kafka or an older Odradek"),
+            format!("node {id} is Apache Kafka or Odradek 0.3"),
             format!("upgrade it, or run `odradek node remove {id}` if it is gone for good"),
         ),
         None if survey.cluster.are_deletions_final => (
