@@ -189,7 +189,7 @@ fn bitnami_name(variable: &str) -> Option<String> {
         "KRAFT_CLUSTER_ID" => Some("CLUSTER_ID".to_owned()),
         "TLS_CLIENT_AUTH" => Some("SSL_CLIENT_AUTH".to_owned()),
         name => name.strip_prefix("CFG_").map(str::to_owned).or_else(|| {
-            let listener = name.strip_prefix("TLS_")?.strip_suffix("_CLIENT_AUTH")?;
+            let listener = name.strip_circumfix("TLS_", "_CLIENT_AUTH")?;
             Some(format!("LISTENER_NAME_{}_SSL_CLIENT_AUTH", listener.replace('_', "__")))
         }),
     }

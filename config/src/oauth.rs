@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(oauth.audiences, ["a", "b"]);
         assert_eq!((oauth.issuer.as_deref(), oauth.skew_s), (Some("me"), 5));
         assert_eq!((&*oauth.user_claim, &*oauth.scope_claim), ("sub", "scope"));
-        assert_eq!(oauth.refresh, Duration::from_secs(3600));
+        assert_eq!(oauth.refresh, Duration::from_hours(1));
     }
 
     #[test]

@@ -140,6 +140,8 @@ const OF_SECURITY: [&str; 5] = ["allow.", "authorizer.", "sasl.", "security.", "
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::Config;
 
     fn load(line: &str) -> Result<Config, String> {
@@ -158,7 +160,7 @@ mod tests {
             ("sasl_plaintext.connections.max.idle.ms=1000", "for all listeners"),
         ] {
             let reasons: Vec<_> = load(line).expect(line).inert().into_keys().collect();
-            assert!(matches!(reasons[..], [one] if one.contains(why)), "{line}: {reasons:?}");
+            assert_matches!(reasons[..], [one] if one.contains(why), "{line}");
         }
     }
 

@@ -312,6 +312,8 @@ pub(crate) const KEYS: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::Config;
 
     use super::*;
@@ -335,12 +337,10 @@ mod tests {
         .expect("valid");
         assert_eq!(config.tls("PLAINTEXT"), None);
         let own = config.tls("SSL").expect("it has TLS");
-        assert!(
-            matches!(&own.identity, StoreLocation::File { path, .. } if path.as_os_str() == "/own.pem")
-        );
+        assert_matches!(&own.identity, StoreLocation::File { path, .. } if path.as_os_str() == "/own.pem");
         assert_eq!((&*own.client_auth, &*own.mapping_rules), ("required", "DEFAULT"));
         assert_eq!(own.protocols, ["TLSv1.2", "TLSv1.3"]);
-        assert!(matches!(own.trusted, Some(StoreLocation::Inline(_))));
+        assert_matches!(own.trusted, Some(StoreLocation::Inline(_)));
         assert_eq!(config.tls("SASL_SSL").map(|tls| &*tls.client_auth), Some("none"));
         assert!(!format!("{config:?}").contains("secret1"));
     }
@@ -398,7 +398,7 @@ mod tests {
         assert_eq!((&tls.identity, &tls.trusted), (&inline("K\nC"), &Some(inline("T"))));
         assert_eq!(config.to_brokers().tls.as_ref().map(|it| &it.trusted), Some(&tls.trusted));
         let other = config.tls("SASL_SSL").expect("it has TLS");
-        assert!(matches!(other.trusted, Some(StoreLocation::File { .. })));
+        assert_matches!(other.trusted, Some(StoreLocation::File { .. }));
         assert!(config.inert().is_empty());
 
         let both = load(&[&files[..], &["ssl.truststore.certificates=T"]].concat()).expect("valid");

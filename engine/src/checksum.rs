@@ -136,7 +136,7 @@ impl CrcTrail {
     /// For each block of the file that the bytes touch, the running checksum before and after the bytes in
     /// that block.
     pub fn steps(&self) -> impl Iterator<Item = (u32, u32)> {
-        self.sums.windows(2).map(|pair| (pair[0], pair[1]))
+        self.sums.array_windows().map(|&[before, after]| (before, after))
     }
 }
 

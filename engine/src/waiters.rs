@@ -329,6 +329,7 @@ impl Drop for Registration<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::task::Wake;
@@ -409,7 +410,7 @@ mod tests {
         reached.set(4);
         waiters.wake_below(4);
         assert_eq!(waiters.len(), 1);
-        assert!(matches!(low.as_mut().poll(&mut cx), Poll::Ready(3)));
+        assert_matches!(low.as_mut().poll(&mut cx), Poll::Ready(3));
         drop(high);
         assert_eq!(waiters.len(), 0);
     }

@@ -128,4 +128,4 @@ const HEAD: [&str; 7] = [
 ];
 /// The index of the node that is stopped: the last broker.
 const AWAY: usize = 3;
-const TIMEOUT: Duration = Duration::from_secs(1_800);
+const TIMEOUT: Duration = Duration::from_mins(30);

@@ -512,7 +512,7 @@ fn time_until(start_at: Option<u64>, clock: Clock) -> Result<Option<Duration>> {
 }
 
 /// The connections are open meanwhile, and brokers close idle ones after ten minutes.
-const START_WAIT_MAX: Duration = Duration::from_secs(540);
+const START_WAIT_MAX: Duration = Duration::from_mins(9);
 const PREFILL_LIMIT_NS: u64 = 3_600_000_000_000;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Our commands with principals in Kafka's form (`User:anna`), and with SASL sessions that expire.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::process::Command;
 use std::thread;
@@ -27,7 +28,7 @@ fn an_acl_with_the_prefix_twice_is_reported_listed_and_removed() {
     // CreateAcls: deny reading the topic.
     let entry = Bytes::new().i32(1).i8(2).string("wages").i8(3).string("User:User:anna");
     let request = entry.string("*").i8(3).i8(2).request(30, 1, false);
-    assert!(matches!(raw::meet(broker.socket_address(), &request, raw::LIMIT), Met::Responded(_)));
+    assert_matches!(raw::meet(broker.socket_address(), &request, raw::LIMIT), Met::Responded(_));
     broker.kill();
     broker.restart();
     assert!(broker.log().contains("an ACL names User:User:anna"), "{}", broker.log());
@@ -70,7 +71,7 @@ fn commands_log_in_again_and_a_client_that_does_not_is_cut_off() {
     request(Bytes::new().string("PLAIN").request(17, 1, false));
     request(Bytes::new().i32(11).raw(login).request(36, 1, false));
     let metadata = || Bytes::new().i32(0).request(3, 1, false);
-    assert!(matches!(request(metadata()), Met::Responded(_)));
+    assert_matches!(request(metadata()), Met::Responded(_));
 
     let read = thread::scope(|scope| {
         let reader = scope.spawn(|| run("consume late --from-beginning -n 1", ""));
@@ -82,6 +83,6 @@ fn commands_log_in_again_and_a_client_that_does_not_is_cut_off() {
     assert!(!broker.log().contains(ended), "{}", broker.log());
     assert_eq!(read.expect_success(), "one\n");
 
-    assert!(matches!(request(metadata()), Met::Closed));
+    assert_matches!(request(metadata()), Met::Closed);
     eventually(ended, raw::LIMIT, || broker.log().contains(ended).then_some(()));
 }

@@ -133,7 +133,7 @@ impl Drop for Mirror {
 
 /// Fills these offsets of every partition. A record's key names its place at the source.
 fn produce(source: &str, offsets: Range<i64>) {
-    let hour_ago = SystemTime::now() - Duration::from_secs(3600);
+    let hour_ago = SystemTime::now() - Duration::from_hours(1);
     let base_ms = hour_ago.duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as i64;
     let record = |(partition, offset): (i32, i64)| Record {
         partition: Some(partition),

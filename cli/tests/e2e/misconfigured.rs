@@ -1,5 +1,6 @@
 //! Mistakes in a cluster's setup: each is reported on the node where the operator can fix it.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
@@ -111,7 +112,7 @@ fn clients_that_use_up_max_connections_do_not_keep_a_broker_out() {
     let versions = Bytes::new().request(18, 0, false);
     let mut only = raw::connect(first.socket_address());
     only.write_all(&versions).expect("an open connection");
-    assert!(matches!(raw::read_frame(&mut only, LIMIT), Met::Responded(_)));
+    assert_matches!(raw::read_frame(&mut only, LIMIT), Met::Responded(_));
     let more = raw::meet(first.socket_address(), &versions, Duration::from_millis(500));
     assert!(!matches!(more, Met::Responded(_)), "a second client is served");
     assert!(join(&first, &controller, 2).is_running());

@@ -3,6 +3,7 @@
 
 mod service;
 
+use std::assert_matches;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -50,7 +51,7 @@ fn the_first_response_comes_quickly() {
         let broker = Broker::on(home, &[]);
         let metadata = Bytes::new().i32(-1).request(3, 1, false);
         let response = raw::meet(broker.socket_address(), &metadata, raw::LIMIT);
-        assert!(matches!(response, Met::Responded(_)));
+        assert_matches!(response, Met::Responded(_));
         started.elapsed()
     });
     let best = best.min().expect("five");
@@ -77,7 +78,7 @@ fn idling_costs_next_to_nothing() {
             let mut stream = raw::connect(broker.socket_address());
             let versions = Bytes::new().request(18, 0, false);
             std::io::Write::write_all(&mut stream, &versions).expect("an open connection");
-            assert!(matches!(raw::read_frame(&mut stream, raw::LIMIT), Met::Responded(_)));
+            assert_matches!(raw::read_frame(&mut stream, raw::LIMIT), Met::Responded(_));
             stream
         })
         .collect();

@@ -38,7 +38,7 @@ fn is_table(source: &Source) -> bool {
 fn rows(table: &Source) -> impl Iterator<Item = Row> + '_ {
     let tokens = &table.tokens;
     (2..tokens.len()).filter_map(|at| {
-        let key = tokens[at - 2].text.strip_prefix('"')?.strip_suffix('"')?;
+        let key = tokens[at - 2].text.strip_circumfix('"', '"')?;
         let accessor = &tokens[at - 1].text;
         if tokens[at].text != ":" || *accessor != key.replace('.', "_") {
             return None;

@@ -108,7 +108,7 @@ fn prefix<'a>(tree: &'a Tree, folder: &str) -> Option<&'a str> {
 }
 
 fn literal(token: &str) -> Option<&str> {
-    token.strip_prefix('"')?.strip_suffix('"')
+    token.strip_circumfix('"', '"')
 }
 
 /// The string literals in the list that name a module.

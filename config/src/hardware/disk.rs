@@ -116,8 +116,7 @@ fn drives_below(device: PathBuf) -> Vec<Drive> {
 
 fn inspect_drive(device: &Path) -> Drive {
     let schedulers = text(&device.join("queue/scheduler")).unwrap_or_default();
-    let active =
-        schedulers.split_whitespace().find_map(|name| name.strip_prefix('[')?.strip_suffix(']'));
+    let active = schedulers.split_whitespace().find_map(|name| name.strip_circumfix('[', ']'));
     Drive {
         name: name(device),
         scheduler: active.map(str::to_owned),

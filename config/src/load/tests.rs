@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::path::PathBuf;
 
 use super::*;
@@ -289,10 +290,7 @@ fn a_value_that_kafka_decodes_otherwise_gets_a_warning() {
     let config =
         properties("# \u{e4}\nbroker.rack=\\u00e4\nssl.key.password=zebr\u{e4}").expect("valid");
     let warnings: Vec<_> = config.warnings().collect();
-    assert!(
-        matches!(warnings[..], [one] if one.contains(":3: ") && !one.contains("zebr")),
-        "{warnings:?}"
-    );
+    assert_matches!(warnings[..], [one] if one.contains(":3: ") && !one.contains("zebr"));
 }
 
 #[test]

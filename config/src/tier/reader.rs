@@ -121,7 +121,7 @@ pub(super) fn server(url: &str) -> Option<(&str, &str, &str)> {
         Some((host, port)) => port.parse::<u16>().ok().map(|_| host)?,
         None => authority,
     };
-    let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let inner = host.strip_circumfix('[', ']');
     let is_host = inner.map_or(is_name(host), |it| it.parse::<std::net::Ipv6Addr>().is_ok());
     is_host.then_some((scheme, authority, host))
 }

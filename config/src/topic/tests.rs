@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::{CleanupPolicy, CompressionType, Durability, TimestampType};
 
@@ -160,7 +162,7 @@ fn what_kafka_takes_is_taken() {
 fn what_is_not_built_is_rejected_by_name() {
     let key = "message.timestamp.difference.max.ms";
     let error = validate_topic_overrides(&Config::default(), &set(&[(key, "5")])).expect_err(key);
-    assert!(matches!(error, ConfigError::NotBuilt { .. }), "{error}");
+    assert_matches!(error, ConfigError::NotBuilt { .. });
     let message = error.to_string();
     assert!(message.contains(key) && message.contains("removed in Kafka 4.0"), "{message}");
 }
@@ -203,7 +205,7 @@ fn a_topics_least_lag_is_compared_with_the_brokers_greatest() {
     let broker = broker.build().expect("valid");
     let overrides = set(&[("min.compaction.lag.ms", "10")]);
     let rejected = validate_topic_overrides(&broker, &overrides);
-    assert!(matches!(rejected, Err(ConfigError::Conflict(_))), "{rejected:?}");
+    assert_matches!(rejected, Err(ConfigError::Conflict(_)));
     // A value that was accepted under a different default does not block other changes.
     let mut after = overrides.clone();
     after.insert("retention.ms".to_owned(), "5".to_owned());

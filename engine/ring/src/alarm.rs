@@ -57,7 +57,7 @@ mod tests {
     fn a_sleep_ends_with_the_earlier_of_both_timers() {
         let time = |seconds, nanos| Some(Timespec { seconds, nanos });
         assert_eq!([None, time(5, 0)].map(limit_sleep), [None, time(5, 0)]);
-        set_alarm(Instant::now() + Duration::from_secs(3600));
+        set_alarm(Instant::now() + Duration::from_hours(1));
         assert_eq!([None, time(5, 0)].map(limit_sleep), [time(1, 0); 2]);
         assert_eq!(limit_sleep(time(0, 7)), time(0, 7));
         set_alarm(Instant::now());

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io::Write;
 
 use proptest::prelude::*;
@@ -58,10 +59,7 @@ fn every_codec_round_trips_at_every_size_and_exactly_at_the_limit() {
             assert_eq!(open(codec, &packed, len).expect("opens"), payload, "{codec} {len}");
             if len > 0 {
                 let rejected = open(codec, &packed, len - 1);
-                assert!(
-                    matches!(rejected, Err(DecompressError::TooLarge { codec: c, limit }) if c == codec && limit == len - 1),
-                    "{codec} {len}: {rejected:?}"
-                );
+                assert_matches!(rejected, Err(DecompressError::TooLarge { codec: c, limit }) if c == codec && limit == len - 1, "{codec} {len}");
             }
         }
     }
@@ -87,10 +85,7 @@ fn streamed_zstd_without_a_size_opens_whatever_its_window() {
     for level in [1, 3, 19, 22] {
         let frame = zstd_stream(&plain, level);
         assert_eq!(open(Codec::Zstd, &frame, 4 << 20).expect("opens"), plain, "level {level}");
-        assert!(matches!(
-            open(Codec::Zstd, &frame, 2 << 20),
-            Err(DecompressError::TooLarge { .. })
-        ));
+        assert_matches!(open(Codec::Zstd, &frame, 2 << 20), Err(DecompressError::TooLarge { .. }));
     }
 }
 
@@ -113,14 +108,14 @@ fn snappy_opens_raw_framed_and_concatenated_streams() {
     let twice = [framed.clone(), framed.clone()].concat();
     assert_eq!(open(Codec::Snappy, &twice, 200_000).expect("twice"), plain.repeat(2));
     for cut in [9, 17, 19, framed.len() - 1] {
-        assert!(matches!(
+        assert_matches!(
             open(Codec::Snappy, &framed[..cut], 100_000),
             Err(DecompressError::Broken { .. })
-        ));
+        );
     }
     let mut newer = framed;
     newer[15] = 2;
-    assert!(matches!(open(Codec::Snappy, &newer, 100_000), Err(DecompressError::Broken { .. })));
+    assert_matches!(open(Codec::Snappy, &newer, 100_000), Err(DecompressError::Broken { .. }));
 }
 
 #[test]
@@ -129,7 +124,7 @@ fn a_snappy_length_without_bytes_behind_it_takes_no_memory() {
     // The Snappy header declares 256 MiB, but only one literal byte follows.
     let lie = [0x80, 0x80, 0x80, 0x80, 0x01, 0x00, b'x'];
     let rejected = Codecs::default().decompress(Codec::Snappy, &lie, 1 << 30, &mut out);
-    assert!(matches!(rejected, Err(DecompressError::Broken { .. })));
+    assert_matches!(rejected, Err(DecompressError::Broken { .. }));
     assert_eq!(out.capacity(), 0);
 }
 

@@ -159,7 +159,7 @@ impl Checkpoint {
 
     /// The core that a file of this name belongs to.
     pub(crate) fn parse_name(name: &str) -> Option<u16> {
-        name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
+        name.strip_circumfix(PREFIX, SUFFIX)?.parse().ok()
     }
 
     /// Reads a file of either version.

@@ -74,7 +74,7 @@ fn names_in(entries: &[DirEntry]) -> Vec<String> {
 
 /// The offset in a start file's name, whatever its checksum.
 fn offset_in(name: &str) -> Option<i64> {
-    name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split('-').next()?.parse().ok()
+    name.strip_circumfix(PREFIX, SUFFIX)?.split('-').next()?.parse().ok()
 }
 
 fn name(site: &Site, offset: i64) -> String {

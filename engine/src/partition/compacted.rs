@@ -211,7 +211,7 @@ impl Partition {
 }
 
 /// How long a repair may pause between two fetches, as under a throttle.
-const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(600);
+const REPAIR_PAUSE_MAX: Duration = Duration::from_mins(10);
 /// The rate at which a disk is assumed to fill at most, so that one with much room is seldom asked.
 const FASTEST_BYTES_PER_MS: u64 = 2 << 20;
 /// The shortest pause between two checks of the free space.

@@ -99,6 +99,8 @@ fn mark_of(mark: &MarkImage) -> BatchMark {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::batch::validate::Origin;
     use crate::batch::{BatchBuilder, BatchOptions, NewRecord};
@@ -130,7 +132,7 @@ mod tests {
         for sequence in 2..7 {
             let mut plan = AppendPlan::new(PlanRules::trusting(Origin::Client));
             let step = plan.add(&again, &header(sequence), None).expect("a duplicate");
-            assert!(matches!(step, Step::Duplicate(at) if at.first.0 == i64::from(sequence)));
+            assert_matches!(step, Step::Duplicate(at) if at.first.0 == i64::from(sequence));
         }
         assert_eq!(again.image(), states.image());
         assert_eq!(again.end(), states.end());

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
@@ -122,10 +123,10 @@ fn sequences_continue_and_gaps_are_rejected() {
     assert_eq!(log.client(send(1, 0, 0, 3)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 0, 3, 2)), Ok(Step::Append));
     for sequence in [4, 6, 100] {
-        assert!(matches!(
+        assert_matches!(
             log.client(send(1, 0, sequence, 1)),
             Err(ProducerError::OutOfOrderSequence { last: 4, .. })
-        ));
+        );
     }
     assert_eq!(log.client(send(1, 0, 5, 1)), Ok(Step::Append));
     assert_eq!(log.end(), Offset(6));
@@ -149,7 +150,7 @@ fn the_last_five_batches_are_recognized_as_duplicates() {
     // Batches that are no longer cached, or have other boundaries than the originals.
     for (sequence, count) in [(0, 10), (10, 10), (20, 9), (61, 9), (60, 11)] {
         let rejected = log.client(send(1, 0, sequence, count));
-        assert!(matches!(rejected, Err(ProducerError::OutOfOrderSequence { .. })));
+        assert_matches!(rejected, Err(ProducerError::OutOfOrderSequence { .. }));
     }
     // Only client batches are checked for duplicates.
     let again = log.bytes(send(1, 0, 60, 10));
@@ -176,17 +177,11 @@ fn sequences_wrap_after_the_largest() {
 fn a_newer_epoch_fences_and_starts_from_zero() {
     let mut log = Log::new();
     assert_eq!(log.client(send(1, 3, 0, 2)), Ok(Step::Append));
-    assert!(matches!(
-        log.client(send(1, 2, 2, 1)),
-        Err(ProducerError::InvalidProducerEpoch { .. })
-    ));
-    assert!(matches!(log.client(send(1, 4, 2, 1)), Err(ProducerError::NotFirstOfEpoch { .. })));
+    assert_matches!(log.client(send(1, 2, 2, 1)), Err(ProducerError::InvalidProducerEpoch { .. }));
+    assert_matches!(log.client(send(1, 4, 2, 1)), Err(ProducerError::NotFirstOfEpoch { .. }));
     assert_eq!(log.client(send(1, 4, 0, 2)), Ok(Step::Append));
     // The same sequence numbers under the old epoch are not a duplicate.
-    assert!(matches!(
-        log.client(send(1, 3, 0, 2)),
-        Err(ProducerError::InvalidProducerEpoch { .. })
-    ));
+    assert_matches!(log.client(send(1, 3, 0, 2)), Err(ProducerError::InvalidProducerEpoch { .. }));
     assert_eq!(log.client(send(1, 4, 0, 2)), Ok(appended(2, 3, NOW + 1)));
 }
 
@@ -295,14 +290,14 @@ fn a_transaction_is_entered_and_left_only_as_it_should() {
     let txn = |sequence| Send { transactional: true, ..send(1, 0, sequence, 1) };
     let bytes = log.bytes(txn(0));
     let unverified = PlanRules { verified: false, ..Log::rules(Origin::Client) };
-    assert!(matches!(
+    assert_matches!(
         log.append(bytes, unverified),
         Err(ProducerError::NotInTransaction { producer_id: ProducerId(1) })
-    ));
+    );
     log.client(txn(0)).expect("verified");
     let bytes = log.bytes(txn(1));
     assert_eq!(log.append(bytes, unverified), Ok(Step::Append), "begun, it needs no proof");
-    assert!(matches!(log.client(send(1, 0, 2, 1)), Err(ProducerError::OutsideTransaction { .. })));
+    assert_matches!(log.client(send(1, 0, 2, 1)), Err(ProducerError::OutsideTransaction { .. }));
     log.marker(1, 0, true).expect("commits");
     assert_eq!(log.client(send(1, 0, 2, 1)), Ok(Step::Append));
     // A producer with an open transaction never expires.
@@ -317,21 +312,21 @@ fn markers_are_fenced_by_producer_and_coordinator_epochs() {
     let second = PlanRules { transaction_version: 2, ..coordinator };
     let txn = |epoch| Send { transactional: true, ..send(1, epoch, 0, 1) };
     log.client(txn(5)).expect("begins");
-    assert!(matches!(
+    assert_matches!(
         log.marker_of(1, 4, true, 0, coordinator),
         Err(ProducerError::InvalidProducerEpoch { .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         log.marker_of(1, 5, true, 0, second),
         Err(ProducerError::InvalidProducerEpoch { .. })
-    ));
+    );
     log.marker_of(1, 6, true, 3, second).expect("bumped");
     log.marker_of(1, 6, true, 3, second).expect("repeated, without effect");
     log.client(txn(6)).expect("the next");
-    assert!(matches!(
+    assert_matches!(
         log.marker_of(1, 7, false, 2, second),
         Err(ProducerError::CoordinatorFenced { current: 3, epoch: 2, .. })
-    ));
+    );
     // A follower accepts whatever its leader accepted.
     log.marker_of(1, 5, false, 1, Log::rules(Origin::Replica)).expect("replicated");
     assert_eq!(log.index.entries().len(), 1);
@@ -425,7 +420,7 @@ fn a_transaction_index_finds_what_overlaps() {
     assert_eq!(kept, 2 * ENTRY_BYTES);
     // A truncated entry is ignored, and an entry from another segment is rejected.
     assert_eq!(TxnIndex::decode(&file[..70], Offset(0)).expect("two").entries().len(), 2);
-    assert!(matches!(TxnIndex::decode(&file, Offset(111)), Err(TxnIndexError::Order { .. })));
+    assert_matches!(TxnIndex::decode(&file, Offset(111)), Err(TxnIndexError::Order { .. }));
     let mut newer = file;
     newer[35] = 1;
     assert_eq!(TxnIndex::decode(&newer, Offset(0)), Err(TxnIndexError::Version { version: 1 }));

@@ -112,7 +112,7 @@ const OF_ADDRESS_MAX: usize = 30;
 const OF_USER_MAX: usize = 60;
 const ALL_MAX: usize = 1_000;
 /// Longer than a weekend.
-const KNOWN: Duration = Duration::from_secs(7 * 24 * 3_600);
+const KNOWN: Duration = Duration::from_hours(7 * 24);
 const ACCEPTED_MAX: usize = 256;
 const ACCEPTED_PROGRAMS_MAX: usize = 4_096;
 

@@ -1,6 +1,5 @@
 //! One connection: its handshake, its requests and its timeouts.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -87,7 +86,7 @@ impl Connection {
                 *self.last_request() = Some(Instant::now());
             }
             let response = Arc::clone(&self.service).respond(request, peer.clone());
-            async move { Ok::<_, Infallible>(response.await.map(Full::new)) }
+            async move { Ok::<_, !>(response.await.map(Full::new)) }
         });
         let served = http1::Builder::new()
             .timer(TokioTimer::new())

@@ -40,7 +40,7 @@ const LIMITS: Limits = Limits {
     eviction: Eviction::OfBusiestAddress,
     head_bytes_max: 8192,
     keeps_alive: true,
-    life: Duration::from_secs(600),
+    life: Duration::from_mins(10),
 };
 
 fn start(limits: Limits) -> SocketAddr {

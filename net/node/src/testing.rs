@@ -264,7 +264,7 @@ impl Whole {
         task: impl FnOnce(Rt) -> F,
     ) -> T {
         let task = task(self.world.rt(self.node, CoreId(0)));
-        self.world.block_on(Duration::from_secs(600), task).expect("it ends in time")
+        self.world.block_on(Duration::from_mins(10), task).expect("it ends in time")
     }
 
     /// Shuts the node down cleanly, and returns the result of each core.
@@ -295,7 +295,7 @@ impl Whole {
         client: impl FnOnce(Rt, SocketAddr) -> F,
     ) -> T {
         let task = client(self.world.client_rt(), self.addr);
-        self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
+        self.world.block_on(Duration::from_mins(10), task).expect("the client ends in time")
     }
 }
 

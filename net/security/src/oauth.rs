@@ -103,7 +103,7 @@ impl<'a> BearerMessage<'a> {
         }
         let text = std::str::from_utf8(message).map_err(|_| malformed("it is not UTF-8"))?;
         let (head, pairs) = text.split_once('\u{1}').ok_or(malformed("it has no separators"))?;
-        let head = head.strip_prefix("n,").and_then(|head| head.strip_suffix(','));
+        let head = head.strip_circumfix("n,", ',');
         let identity = match head.ok_or(malformed("channel binding is not offered"))? {
             "" => None,
             named => Some(named.strip_prefix("a=").ok_or(malformed("a= is missing"))?),

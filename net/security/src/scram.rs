@@ -301,6 +301,8 @@ const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// The exchange of RFC 7677, section 3.
@@ -388,7 +390,7 @@ mod tests {
             &[b'n'; 5000],
         ] {
             let error = ClientFirst::read(message).err();
-            assert!(matches!(error, Some(ScramError::Malformed(_))), "{message:?}: {error:?}");
+            assert_matches!(error, Some(ScramError::Malformed(_)), "{message:?}");
         }
         assert_eq!(ClientFirst::read(b"n,a=c,n=a,r=b"), Err(ScramError::OtherIdentity));
         assert!(ClientFirst::read(b"n,,n=a,r=b,tokenauth=true").expect("valid").is_token);

@@ -517,8 +517,8 @@ async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
 /// Timeout for a start or a shutdown. These take milliseconds, or longer with a slow disk.
 const BOOT_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the workload. Clients normally need seconds, even with the waits for faults to pass.
-const RUN_MAX: Duration = Duration::from_secs(900);
-const AUDIT_MAX: Duration = Duration::from_secs(300);
+const RUN_MAX: Duration = Duration::from_mins(15);
+const AUDIT_MAX: Duration = Duration::from_mins(5);
 /// The delay before the simulated service manager restarts a node.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);
 /// The first start is interrupted at a random time within this many microseconds, a little more than it

@@ -13,8 +13,6 @@
 //! A string holds at most 32 767 bytes. Text that is not UTF-8 is rejected, whereas Kafka would
 //! insert replacement characters.
 
-use std::convert::Infallible;
-
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, DecodeFault, EncodeError};
 use crate::schema::{Nullable, Preset, Shape, Value, WireVersion};
@@ -249,7 +247,7 @@ impl<'a, T: Nullable<'a>> Value<'a> for Option<T> {
 
 impl<T> Preset for Option<T> {
     /// Only `None`, so that no `T` has to be compared.
-    type Default = Option<Infallible>;
+    type Default = Option<!>;
 
     #[inline]
     fn equals(&self, _: Self::Default) -> bool {

@@ -74,4 +74,4 @@ pub(super) fn run(mut args: GrowthArgs) -> Result<()> {
     Ok(())
 }
 
-const DURATION: Span = Span(Duration::from_secs(45 * 60));
+const DURATION: Span = Span(Duration::from_mins(45));

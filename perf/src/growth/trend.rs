@@ -42,7 +42,8 @@ impl Trend {
         let parts = [part(0)?, part(1)?, part(2)?];
         let levels = parts.map(|part| part.median);
         // A leak adds little from one sample to the next, compared with what it adds in two parts.
-        let noise = Spread::of(judged.windows(2).map(|pair| (pair[1] - pair[0]).abs()))?.median;
+        let noise =
+            Spread::of(judged.array_windows().map(|[one, next]| (next - one).abs()))?.median;
         let allowed = tolerance.absolute.max(tolerance.share * levels[0]).max(NOISES * noise);
         Some(Self { levels, allowed, floor_rise: parts[2].min - parts[0].min })
     }

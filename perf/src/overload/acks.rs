@@ -28,7 +28,7 @@ impl Acks {
         let mut times: Vec<u64> = self.within(period).map(|ack| ack.at_ns).collect();
         times.extend([period.start, period.end]);
         times.cold_sort();
-        times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
+        times.array_windows().map(|[one, next]| next - one).max().unwrap_or(0)
     }
 
     /// The acknowledgements of the connection that got the fewest, as a share of the mean.

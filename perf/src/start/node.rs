@@ -134,7 +134,7 @@ impl Node {
         loop {
             let log = fs::read_to_string(self.home.join("log")).unwrap_or_default();
             let mut lines = log.split_inclusive('\n').rev();
-            let found = lines.find_map(|line| line.strip_prefix(ADMIN_ON)?.strip_suffix('\n'));
+            let found = lines.find_map(|line| line.strip_circumfix(ADMIN_ON, '\n'));
             if let Some(address) = found {
                 return Ok(address.to_owned());
             }

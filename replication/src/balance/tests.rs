@@ -2,6 +2,8 @@
 
 mod properties;
 
+use std::assert_matches;
+
 use engine::ids::PartitionId;
 use lean::SortedSet;
 
@@ -295,17 +297,17 @@ fn a_new_directory_takes_half() {
 fn a_drain_says_why_it_cannot() {
     let why = |cluster: &Cluster, id| drain(cluster, BrokerId(id), Racks::Keep).expect_err("no");
     let three = striped(3, 3, 6, 3, EQUAL);
-    assert!(matches!(why(&three, 0), Obstacle::Brokers { needed: 3, usable: 2, .. }));
+    assert_matches!(why(&three, 0), Obstacle::Brokers { needed: 3, usable: 2, .. });
     assert_eq!(why(&three, 7), Obstacle::UnknownBroker(BrokerId(7)));
 
     let racked = in_racks(striped(4, 3, 6, 3, EQUAL), 3);
-    assert!(matches!(why(&racked, 1), Obstacle::Racks { racks: 3, broker: BrokerId(1), .. }));
+    assert_matches!(why(&racked, 1), Obstacle::Racks { racks: 3, broker: BrokerId(1), .. });
     assert_eq!(drain(&racked, BrokerId(1), Racks::MayShrink).expect("allowed").moves.len(), 6);
 
     let mut four = striped(4, 3, 6, 3, EQUAL);
     let small = Directory { total_bytes: 1000 * MIB, free_bytes: 600 * MIB, ..disk("/a") };
     four.brokers[3].directories = vec![small];
-    assert!(matches!(why(&four, 0), Obstacle::Room { room, .. } if room == 50 * MIB));
+    assert_matches!(why(&four, 0), Obstacle::Room { room, .. } if room == 50 * MIB);
     four.brokers[3].directories.clear();
     assert_eq!(why(&four, 0), Obstacle::UnknownRoom(BrokerId(3)));
 
@@ -339,7 +341,7 @@ fn the_replication_factor_rises_and_falls() {
 
     assert!(replication_factor(&three, "t0", 3).expect("nothing to do").is_empty());
     let too_many = replication_factor(&one, "t0", 5);
-    assert!(matches!(too_many, Err(Obstacle::Brokers { needed: 5, usable: 3, .. })));
+    assert_matches!(too_many, Err(Obstacle::Brokers { needed: 5, usable: 3, .. }));
     assert_eq!(replication_factor(&one, "t0", 0), Err(Obstacle::NoReplicas));
     assert_eq!(replication_factor(&one, "t9", 1), Err(Obstacle::UnknownTopic("t9".into())));
     let as_far_as_possible = add_replicas(&one, |_| 5);

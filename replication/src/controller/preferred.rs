@@ -110,6 +110,6 @@ impl Controller {
 /// How long a preferred leader must have been in sync.
 const WAIT_FIRST: Duration = Duration::from_secs(5);
 /// The longest wait, which is Kafka's interval.
-const WAIT_MAX: Duration = Duration::from_secs(300);
+const WAIT_MAX: Duration = Duration::from_mins(5);
 /// A leader that stays this much longer than it had to wait starts with the first wait again.
 const STEADY_AFTER: Duration = Duration::from_secs(60);

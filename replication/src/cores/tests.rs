@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -89,7 +91,7 @@ fn a_stored_map_is_checked() {
     let mut newer = bytes.clone();
     newer[4] = 2;
     assert_eq!(CoreMap::decode(&newer), Err(CoreMapError::Newer { found: 2 }));
-    assert!(matches!(CoreMap::decode(b"no map at all"), Err(CoreMapError::Magic(_))));
+    assert_matches!(CoreMap::decode(b"no map at all"), Err(CoreMapError::Magic(_)));
     for cut in 0..bytes.len() {
         assert!(CoreMap::decode(&bytes[..cut]).is_err());
     }

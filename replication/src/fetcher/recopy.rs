@@ -106,13 +106,13 @@ pub fn find_gap(from: Offset, records: &[u8]) -> (bool, Offset) {
 }
 
 /// A copy may always pause for this long, as under a throttle.
-const IDLE_MAX: Duration = Duration::from_secs(600);
+const IDLE_MAX: Duration = Duration::from_mins(10);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
     const GAP: Continuation = Continuation {
         membership: Membership::Neither,
         log: LocalLogState::Complete,
@@ -120,7 +120,7 @@ mod tests {
         lags: true,
         has_unexplained_gap: true,
         age: None,
-        retention: Duration::from_secs(24 * 3_600),
+        retention: Duration::from_hours(24),
     };
 
     fn copies(case: Continuation) -> bool {

@@ -1,5 +1,7 @@
 //! The fetcher's decisions, with a log that is only a name and offsets.
 
+use std::assert_matches;
+
 use engine::ids::{PartitionId, TopicId};
 use wire::primitives::Uuid;
 
@@ -191,7 +193,7 @@ fn a_follower_reads_ahead_and_reports_its_sync_by_a_second_request() {
     rig.now += ms(1);
     assert_eq!(rig.step(), Did::Send((9, 2), 500, vec![(10, 10)]));
     rig.handle(Event::Woken);
-    assert!(matches!(rig.step(), Did::Wait(_)), "at most two requests are in flight");
+    assert_matches!(rig.step(), Did::Wait(_), "at most two requests are in flight");
 }
 
 #[test]
@@ -263,7 +265,7 @@ fn a_failed_partition_backs_off_and_is_logged_when_it_keeps_failing() {
         assert_eq!(rig.step(), Did::Wait(ms(pause)));
         rig.now += ms(pause);
     }
-    assert!(matches!(rig.step(), Did::Send(..)));
+    assert_matches!(rig.step(), Did::Send(..));
     rig.applied(FetchOutcome::Done);
     assert!(!rig.applied(FetchOutcome::Failed), "a success resets the backoff");
 }
@@ -333,10 +335,10 @@ fn a_log_out_of_range_is_reset_once_when_no_request_is_in_flight() {
     let mut rig = Rig::with_session(true);
     rig.step();
     rig.applied(FetchOutcome::OutOfRange);
-    assert!(matches!(rig.step(), Did::Wait(_)));
+    assert_matches!(rig.step(), Did::Wait(_));
     rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
     assert_eq!(rig.step(), Did::Reset(1));
-    assert!(matches!(rig.step(), Did::Send(..)));
+    assert_matches!(rig.step(), Did::Send(..));
 }
 
 #[test]
@@ -358,7 +360,7 @@ fn resets_that_outlast_their_backoff_take_turns_with_fetches() {
         assert_eq!(rig.step(), Did::Reset(1));
         rig.applied(FetchOutcome::Failed);
         rig.now += ms(2_000);
-        assert!(matches!(rig.step(), Did::Send(..)));
+        assert_matches!(rig.step(), Did::Send(..));
         rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
     }
 }
@@ -382,7 +384,7 @@ fn an_idle_partition_that_has_missed_a_response_is_added_to_the_session_again() 
         rig.follow(1, 1);
         rig.idle_round();
         miss(&mut rig);
-        assert!(matches!(rig.idle_round(), Did::Send((9, 2), 500, _)));
+        assert_matches!(rig.idle_round(), Did::Send((9, 2), 500, _));
         assert_eq!(rig.idle_round(), Did::Send((9, 3), 0, vec![]), "this one does not wait");
         assert_eq!([0, 1].map(|it| rig.fetcher.sent(key(it)).is_some()), [false, true]);
         assert_eq!(rig.idle_round(), Did::Send((9, 4), 500, vec![(0, 0)]));
@@ -396,7 +398,7 @@ fn the_only_partition_gets_a_missed_response_from_a_new_session() {
     for miss in MISSES {
         let mut rig = Rig::with_session(true);
         miss(&mut rig);
-        assert!(matches!(rig.idle_round(), Did::Send((9, 1), 500, _)));
+        assert_matches!(rig.idle_round(), Did::Send((9, 1), 500, _));
         assert_eq!(rig.idle_round(), Did::Send((9, 0), 0, vec![(0, 0)]));
         assert_eq!(rig.idle_round(), Did::Send((9, 1), 500, vec![]));
     }

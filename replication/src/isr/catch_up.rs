@@ -122,7 +122,7 @@ impl CatchUps {
 
 /// How long a follower that does not advance holds removals back. A throttle that many partitions share can leave
 /// one of them without records for minutes.
-const STANDSTILL_MAX: Duration = Duration::from_secs(3_600);
+const STANDSTILL_MAX: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

@@ -151,6 +151,8 @@ const NONE: i32 = -1;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -185,7 +187,7 @@ mod tests {
         for text in ["", "{}", "[]", r#"{"data_version":1}"#, "\0\0\0\0", r#"{"data_version":"1"}"#]
         {
             let error = ElectionState::decode(text).expect_err(text);
-            assert!(matches!(error, ElectionStateError::Damaged(_)), "{error}");
+            assert_matches!(error, ElectionStateError::Damaged(_));
         }
         assert_eq!(
             ElectionState::decode(r#"{"data_version":2}"#),

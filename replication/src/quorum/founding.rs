@@ -188,6 +188,8 @@ const GOES_FIRST: &str = "it has --cluster too, and goes first";
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const LISTEN: Duration = Duration::from_secs(3);
@@ -275,7 +277,7 @@ mod tests {
             let mut second = node(1, true, &[0]);
             let said = second.responded(vec![(at(0), response)]).expect_err(why);
             assert!(said.contains(why), "{said}");
-            assert!(matches!(second.step(LISTEN), Step::Claim { is_binding: false, .. }));
+            assert_matches!(second.step(LISTEN), Step::Claim { is_binding: false, .. });
         }
     }
 }

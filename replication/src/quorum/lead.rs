@@ -273,6 +273,6 @@ impl Leadership {
 }
 
 /// An observer that has not fetched for this long may be dropped, as in Kafka.
-const OBSERVER_EXPIRY: Duration = Duration::from_secs(300);
+const OBSERVER_EXPIRY: Duration = Duration::from_mins(5);
 /// With more replicas than this, those that have stopped fetching are dropped.
 const REPLICAS_MAX: usize = 100;

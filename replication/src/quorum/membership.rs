@@ -233,4 +233,4 @@ pub enum VoterEntryStatus {
 }
 
 /// A replica may become a voter only if it was caught up within this time.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3600);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_hours(1);

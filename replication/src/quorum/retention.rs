@@ -51,8 +51,7 @@ pub fn retain(
     ordered.cold_sort_by_key(|snapshot| snapshot.id);
     let mut bytes = log_bytes + ordered.iter().map(|snapshot| snapshot.bytes).sum::<u64>();
     let mut plan = RetentionPlan::default();
-    for pair in ordered.windows(2) {
-        let [old, next] = pair else { unreachable!("windows of two") };
+    for [old, next] in ordered.array_windows() {
         let too_big = policy.bytes_max.is_some_and(|max| bytes > max);
         let too_old = policy.age_max_ms.is_some_and(|max| now_ms - old.timestamp_ms > max);
         if !too_big && !too_old {

@@ -2,6 +2,8 @@ mod cluster;
 mod faults;
 mod history;
 
+use std::assert_matches;
+
 use wire::record::control::KRaftVersionRecord;
 
 use super::voters::voters_record;
@@ -179,7 +181,7 @@ fn a_removed_leader_leads_once_more_to_commit_its_removal() {
         let response = Response { known: quorum.known(), fault: None, vote };
         quorum.handle(Duration::ZERO, Event::Responded { from: BrokerId(2), response });
     }
-    assert!(matches!(quorum.state(), State::Leader(_)));
+    assert_matches!(quorum.state(), State::Leader(_));
     let replica = ReplicaKey { id: BrokerId(2), directory: Uuid([2; 16]) };
     quorum
         .handle(Duration::ZERO, Event::Fetched { replica, epoch: quorum.epoch(), end: Offset(52) });
@@ -215,7 +217,7 @@ fn who_splits_the_votes_with_another_stands_again_soon() {
     let vote = Some(Vote { pre_vote: true, granted: true });
     let response = Response { known: quorum.known(), fault: None, vote };
     quorum.handle(at, Event::Responded { from: BrokerId(2), response });
-    assert!(matches!(quorum.state(), State::Candidate(_)));
+    assert_matches!(quorum.state(), State::Candidate(_));
     let rejected = Response {
         known: LeaderAndEpoch { epoch: LeaderEpoch(6), leader: None },
         fault: None,
@@ -252,7 +254,7 @@ fn who_was_rejected_too_early_retries_when_the_other_stands() {
     let at = Duration::from_secs(60);
     assert_eq!(pre_votes(quorum.handle(at, Event::Timer(Timer::Fetch))), 2);
     assert_eq!(pre_votes(quorum.handle(at, requested_by(2, 40, true))), 2);
-    assert!(matches!(quorum.state(), State::Prospective(_)));
+    assert_matches!(quorum.state(), State::Prospective(_));
     assert_eq!(quorum.known().leader, Some(leader));
 }
 
@@ -342,7 +344,7 @@ fn a_node_that_may_not_lead_alone_gets_the_reason() {
     let mut set = format::own_voter_set(&config());
     set.voters.get_mut(&BrokerId(1)).expect("own").directory = Uuid([6; 16]);
     replaced.observe(Offset(9), &ControlRecord::KRaftVoters(voters_record(&set)));
-    assert!(matches!(rejected(replaced), StartError::NotAVoter { .. }));
+    assert_matches!(rejected(replaced), StartError::NotAVoter { .. });
 
     let mut newer = formatted();
     let level = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 2 });

@@ -239,7 +239,7 @@ fn agree(world: &World, cluster: &Rc<Cluster>, watched: &impl Fn(Duration), seed
         logs.push(log);
     }
     assert!(
-        logs.windows(2).all(|pair| pair[0] == pair[1]),
+        logs.array_windows().all(|[one, next]| one == next),
         "seed {seed}: logs differ: {}",
         state()
     );

@@ -305,7 +305,7 @@ fn millis(span: Duration) -> i32 {
 
 /// A rebalance can last as long as the largest rebalance timeout of any member. Five minutes is the
 /// default of Kafka's clients.
-const JOIN_LIMIT: Duration = Duration::from_secs(300);
+const JOIN_LIMIT: Duration = Duration::from_mins(5);
 
 /// How often the group leader checks for new partitions.
 const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -309,7 +309,7 @@ fn explain(subject: &str, reasons: &[String]) -> String {
     let mut text = format!("The schema is not compatible with {}:", printable(subject));
     // Confluent's registry adds the whole old schema, and wraps each reason.
     for reason in reasons.iter().filter(|it| !it.starts_with("{oldSchema:")) {
-        let inner = reason.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
+        let inner = reason.strip_circumfix('{', '}');
         text += &format!("\n  {}", printable(inner.unwrap_or(reason.as_str())));
     }
     text

@@ -118,6 +118,8 @@ const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::registry::testing::{Server, avro, record};
 
@@ -137,7 +139,7 @@ mod tests {
         let headers = [("__key_schema_id".to_owned(), Some(vec![0, 0, 0, 0, 3]))];
         let in_header = RecordView { headers: &headers, ..record(&[14], &[0, 0, 0, 0, 3]) };
         assert_eq!(decoder.decode(&in_header, true).unwrap(), expected);
-        assert!(matches!(decoder.decode(&in_header, false), Ok(DecodedPayload::Failed { .. })));
+        assert_matches!(decoder.decode(&in_header, false), Ok(DecodedPayload::Failed { .. }));
         assert_eq!(server.calls() - before, 3);
     }
 

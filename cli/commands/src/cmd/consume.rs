@@ -167,5 +167,5 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<SortedMap<TopicPart
 }
 
 /// The defaults of Kafka's clients.
-const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
+const REBALANCE_TIMEOUT: Duration = Duration::from_mins(5);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);

@@ -145,5 +145,5 @@ impl Pending {
     }
 }
 
-pub(crate) const PENDING_LIFE: Duration = Duration::from_secs(600);
+pub(crate) const PENDING_LIFE: Duration = Duration::from_mins(10);
 pub(super) const PENDING_MAX: usize = 1_000;

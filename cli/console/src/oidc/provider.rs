@@ -262,7 +262,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Enough for three tokens at the brokers' limit.
 const RESPONSE_BYTES_MAX: u64 = 256 << 10;
 /// How long the provider's endpoints and keys are used before they are read again.
-const KEPT: Duration = Duration::from_secs(3_600);
+const KEPT: Duration = Duration::from_hours(1);
 /// The nonce shows that an ID token is new, so its times can be checked generously.
 const SKEW_S: i64 = 120;
 const REVOCATIONS_MAX: usize = 16;

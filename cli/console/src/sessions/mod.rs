@@ -204,9 +204,9 @@ const LOGINS_MAX: usize = 256;
 const CACHED_MAX: usize = 32;
 const SESSIONS_OF_USER_MAX: usize = 16;
 const TRUSTED: Duration = Duration::from_secs(60);
-const IDLE: Duration = Duration::from_secs(3_600);
-const IDLE_IF_FULL: Duration = Duration::from_secs(600);
-const LIFE: Duration = Duration::from_secs(12 * 3_600);
+const IDLE: Duration = Duration::from_hours(1);
+const IDLE_IF_FULL: Duration = Duration::from_mins(10);
+const LIFE: Duration = Duration::from_hours(12);
 
 #[cfg(test)]
 mod tests {

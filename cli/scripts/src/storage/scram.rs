@@ -50,7 +50,7 @@ fn fields(list: &str) -> Result<SortedMap<&str, &str>, String> {
                 KEYS.join(", ")
             )
         })?;
-        let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let unquoted = value.strip_circumfix('"', '"');
         fields.insert(key, unquoted.unwrap_or(value));
     }
     Ok(fields)

@@ -1,5 +1,6 @@
 //! Lags, lists and downloads show what they leave out, and changes of offsets keep to their scope.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
@@ -107,5 +108,5 @@ fn a_download_has_all_partitions_or_is_partial(node: &Broker, console: &Console)
         Some(download("all=true&search=v")).filter(|it| !it.1)
     });
     assert_eq!(whole, (257, false));
-    assert!(matches!(download("limit=1000"), (..=256, true)));
+    assert_matches!(download("limit=1000"), (..=256, true));
 }

@@ -1,5 +1,6 @@
 //! Floods of connections and of oversized requests.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread;
@@ -246,7 +247,7 @@ fn connections_come_and_go() {
     for round in 0..3000 {
         if round % 3 == 0 {
             let met = raw::meet(broker.socket_address(), &versions, raw::LIMIT);
-            assert!(matches!(met, Met::Responded(_)), "round {round}: {met:?}");
+            assert_matches!(met, Met::Responded(_), "round {round}");
         } else {
             drop(crowd(&broker, 1, &versions[..round % versions.len()]));
         }

@@ -1,5 +1,6 @@
 //! Input that is invalid before any API handles it: bad lengths, bad headers, other protocols.
 
+use std::assert_matches;
 use std::io::Write;
 use std::time::Duration;
 
@@ -60,7 +61,7 @@ fn what_is_no_frame_closes_the_connection() {
         // more.
         let bytes = noise(20_000, seed);
         let met = raw::meet(broker.socket_address(), &bytes, Duration::from_millis(50));
-        assert!(matches!(met, Met::Closed | Met::Silent), "seed {seed}: {met:?}");
+        assert_matches!(met, Met::Closed | Met::Silent, "seed {seed}");
     }
     witness.finish();
     let log = broker.log();
@@ -99,6 +100,6 @@ fn a_frame_cut_short_hurts_nobody() {
     for byte in &whole {
         stream.write_all(&[*byte]).expect("an open connection");
     }
-    assert!(matches!(raw::read_frame(&mut stream, LIMIT), Met::Responded(_)));
+    assert_matches!(raw::read_frame(&mut stream, LIMIT), Met::Responded(_));
     super::assert_unharmed(&mut broker);
 }

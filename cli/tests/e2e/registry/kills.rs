@@ -1,6 +1,7 @@
 //! `kill -9` of nodes while clients register schemas at all three. `ODRADEK_KILL_ROUNDS` sets the number
 //! of kills: `.ci/search MINUTES registry`.
 
+use std::assert_matches;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -242,6 +243,6 @@ fn known_ids_are_served_without_a_leader() {
     first.find(&mut survivor, 0).expect("served at the first attempt");
     // The node cannot know that this id does not exist, and clients do not retry a 404.
     let unknown = survivor.send(&get("/schemas/ids/1000")).expect("a response").json();
-    assert!(matches!(unknown["error_code"].as_u64(), Some(50002 | 50004)), "{unknown}");
+    assert_matches!(unknown["error_code"].as_u64(), Some(50002 | 50004), "{unknown}");
     first.find(&mut survivor, 0).expect("served after a failed catch-up too");
 }

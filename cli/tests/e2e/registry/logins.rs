@@ -1,5 +1,6 @@
 //! Who gets in at the registry's port, what ACLs allow there, and where it stays closed.
 
+use std::assert_matches;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
@@ -80,7 +81,7 @@ fn a_subject_has_the_acls_of_its_topic() {
     gets(&alice, &hers, 200);
     assert_eq!(alice.call("/subjects"), (200, json!(["hers-value"])));
     assert_eq!(alice.call("/subjects/secret-value/versions/1").0, 403);
-    assert!(matches!((admin.call(&secret).0, alice.call(&secret).0), (200, 403 | 404)));
+    assert_matches!((admin.call(&secret).0, alice.call(&secret).0), (200, 403 | 404));
     let (status, body) = alice.register("hers-key");
     assert!(status == 403 && body["message"].to_string().contains("WRITE"), "{body}");
     let writer = alice.with(&["--interface", "127.0.0.2"]);

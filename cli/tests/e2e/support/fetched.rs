@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::process;
 
-const FETCH_LIMIT: Duration = Duration::from_secs(600);
+const FETCH_LIMIT: Duration = Duration::from_mins(10);
 
 /// The directory of a library, which `steps` download once for all test processes.
 pub(crate) fn fetched(name: &str, steps: impl FnOnce(&Path) -> Vec<Command>) -> PathBuf {

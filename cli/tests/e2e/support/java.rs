@@ -20,7 +20,7 @@ const NEWEST: &str = "4.4.0";
 const AVRO: &str = "1.12.1";
 /// The timeout for one of Kafka's tools. It allows for a JVM that shares two cores with a build.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
-const FETCH_LIMIT: Duration = Duration::from_secs(600);
+const FETCH_LIMIT: Duration = Duration::from_mins(10);
 
 /// Kafka's jars and the JVM to run them.
 pub(crate) struct Java {

@@ -25,7 +25,7 @@ use crate::support::eventually;
 use crate::support::far_server::FarServer;
 use crate::support::raw::{self, Bytes};
 
-const PATIENCE: Duration = Duration::from_secs(1_800);
+const PATIENCE: Duration = Duration::from_mins(30);
 
 /// `ODRADEK_HISTORY_GIB` changes the size.
 #[test]

@@ -247,9 +247,10 @@ fn a_check_keeps_the_duplicate_of_a_damaged_segment() {
     // Fills the cache.
     assert_records(broker.address(), "history", 0..150);
     let (folder, start) = (folder_of_history(&bucket).join("0"), format!("{:020}-", 0));
-    let old = fs::read_dir(&folder).expect("it is there").flatten().find_map(|it| {
-        Some(it.file_name().to_str()?.strip_prefix(&start)?.strip_suffix(".log")?.to_owned())
-    });
+    let old = fs::read_dir(&folder)
+        .expect("it is there")
+        .flatten()
+        .find_map(|it| Some(it.file_name().to_str()?.strip_circumfix(&start, ".log")?.to_owned()));
     let (old, new) = (&old.expect("the first segment"), &Uuid([5; 16]).to_string());
     let path = |id: &str, kind: &str| folder.join(format!("{start}{id}.{kind}"));
     for kind in ["log", "indexes"] {

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::{HEADER, PAGE, Tree, interface, table};
 
 const REMOVES: &str = "fn f() { rt.remove_file(path); }";
@@ -72,7 +74,7 @@ fn a_listed_module_without_a_call_is_found() {
 fn a_missing_table_or_proof_is_found() {
     for page in [String::new(), format!("{HEADER}\n|---|---|---|\n| files | `a` | |")] {
         let findings = table(&Tree::of(&[(PAGE, &page), ("a.rs", REMOVES)]));
-        assert!(matches!(&findings[..], [only] if only.path == PAGE), "{findings:?}");
+        assert_matches!(&findings[..], [only] if only.path == PAGE);
     }
 }
 

@@ -115,8 +115,7 @@ pub(super) fn examine(
     }
     let metas =
         dirs.iter().filter_map(|dir| Some((dir, dir.seen.as_ref()?.meta.as_ref()?.as_ref().ok()?)));
-    for pair in metas.collect::<Vec<_>>().windows(2) {
-        let [(one, a), (other, b)] = [pair[0], pair[1]];
+    for &[(one, a), (other, b)] in metas.collect::<Vec<_>>().array_windows() {
         if (a.node_id, &a.cluster_id) != (b.node_id, &b.cluster_id) {
             let (one, other) = (one.path.display(), other.path.display());
             let text =

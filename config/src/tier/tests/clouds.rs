@@ -1,5 +1,7 @@
 //! The settings for Google and Azure, files with credentials, and encryption.
 
+use std::assert_matches;
+
 use super::{BACKEND, KEYS, PLUG_IN, S3, load, tier};
 use crate::tier::{Credentials, Service, StoreConfig};
 
@@ -60,7 +62,7 @@ fn the_environment_counts_only_if_it_is_named() {
         let settings = format!("{store} $GOOGLE_APPLICATION_CREDENTIALS=/k $AZURE_STORAGE_KEY=k");
         assert!(load(&settings).expect_err(store).contains("has no credentials"));
         let named = tier(&format!("{settings} {SOURCE}=environment")).store;
-        assert!(matches!(named, StoreConfig::Cloud(it) if it.credentials == wanted));
+        assert_matches!(named, StoreConfig::Cloud(it) if it.credentials == wanted);
     }
 }
 

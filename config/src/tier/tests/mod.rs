@@ -1,5 +1,7 @@
 mod clouds;
 
+use std::assert_matches;
+
 use lean::SortedMap;
 
 use super::*;
@@ -85,8 +87,8 @@ fn credentials_come_only_from_the_named_source() {
     assert!(error.contains("has no credentials"), "{error}");
     let named =
         |source| s3(&format!("{S3} {variables} odradek.tier.credentials={source}")).credentials;
-    assert!(matches!(named("environment"), Credentials::Keys { id, .. } if id.reveal() == "a"));
-    assert!(matches!(named("web-identity"), Credentials::WebIdentity { role, .. } if role == "r"));
+    assert_matches!(named("environment"), Credentials::Keys { id, .. } if id.reveal() == "a");
+    assert_matches!(named("web-identity"), Credentials::WebIdentity { role, .. } if role == "r");
     let class =
         "rsm.config.storage.aws.credentials.provider.class=software.amazon.awssdk.auth.credentials";
     let by_class = s3(&format!("{S3} {class}.InstanceProfileCredentialsProvider"));

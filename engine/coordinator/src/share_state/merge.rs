@@ -9,7 +9,7 @@ use super::StateRange;
 /// equal neighbours.
 #[must_use]
 pub fn normalized(ranges: &[StateRange], start: i64) -> Vec<StateRange> {
-    if ranges.windows(2).all(|pair| pair[0].last < pair[1].first && pair[1].first <= pair[1].last) {
+    if ranges.array_windows().all(|[one, next]| one.last < next.first && next.first <= next.last) {
         return merged(ranges, &[], start);
     }
     let (left, right) = ranges.split_at(ranges.len() / 2);

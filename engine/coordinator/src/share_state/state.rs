@@ -120,7 +120,7 @@ impl State {
     pub(super) fn has_orderly_ranges(&self) -> bool {
         let StoredShareState { start_offset, ranges, .. } = &self.stored;
         ranges.iter().all(|range| (*start_offset..=range.last).contains(&range.first))
-            && ranges.windows(2).all(|pair| pair[0].last < pair[1].first)
+            && ranges.array_windows().all(|[one, next]| one.last < next.first)
     }
 
     /// The same state, as of a new snapshot.

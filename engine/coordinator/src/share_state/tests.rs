@@ -1,5 +1,6 @@
 //! Tests of the share coordinator, with a log in memory.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 
 use super::DeliveryState::{Acknowledged, Archived, Archiving, Available};
@@ -229,7 +230,7 @@ fn bad_and_oversized_requests_change_nothing() {
     let mut rig = Rig::initialized();
     let backwards = write(0, 10, 0, &[range(12, 11, Available, 1)]);
     for bad in [read(-1), initialize(-1, 0), initialize(3, -2), backwards] {
-        assert!(matches!(rig.run(0, &bad), Err(StateError::Invalid(_))), "{bad:?}");
+        assert_matches!(rig.run(0, &bad), Err(StateError::Invalid(_)), "{bad:?}");
     }
     let sparse: Vec<_> = (5..205).map(|at| range(2 * at, 2 * at, Archived, 1)).collect();
     rig.run(0, &write(0, 10, 0, &sparse[..198])).expect("it fits");

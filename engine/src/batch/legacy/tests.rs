@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::encoder::{Old, compressed, message};
 use super::*;
 use crate::batch::header::{BatchView, Batches};
@@ -87,7 +89,7 @@ fn only_messages_of_old_formats_are_written_anew() {
     let mut codecs = Codecs::default();
     let old = message(1, 0, &messages()[0]);
     let new = to_format_2(&old, &mut codecs, 1 << 20).expect("sound").into_owned();
-    assert!(matches!(to_format_2(&new, &mut codecs, 1 << 20), Ok(Cow::Borrowed(_))));
+    assert_matches!(to_format_2(&new, &mut codecs, 1 << 20), Ok(Cow::Borrowed(_)));
     let mixed = [&new[..], &old, &new, &old[..30]].concat();
     let upgraded = to_format_2(&mixed, &mut codecs, 1 << 20).expect("sound");
     assert_eq!(*upgraded, [&new[..], &new, &new, &old[..30]].concat());

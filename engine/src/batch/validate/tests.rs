@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -125,9 +127,10 @@ fn any_damage_is_reported_as_corruption() {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 0x10;
                 let rejected = check(&damaged, &options);
-                assert!(
-                    matches!(rejected, Err(ValidateError::CorruptChecksum { .. })),
-                    "{codec} {at}: {rejected:?}"
+                assert_matches!(
+                    rejected,
+                    Err(ValidateError::CorruptChecksum { .. }),
+                    "{codec} {at}"
                 );
             }
         }
@@ -138,14 +141,14 @@ fn any_damage_is_reported_as_corruption() {
 fn a_request_holds_exactly_one_batch() {
     let one = batch(Codec::None);
     let reject = |bytes: &[u8]| check(bytes, &rules()).expect_err("rejected");
-    assert!(matches!(reject(&[]), ValidateError::InvalidRecord(InvalidBatch::NoBatch)));
-    assert!(matches!(
+    assert_matches!(reject(&[]), ValidateError::InvalidRecord(InvalidBatch::NoBatch));
+    assert_matches!(
         reject(&one.repeat(2)),
         ValidateError::InvalidRecord(InvalidBatch::SeveralBatches)
-    ));
+    );
     for rest in [&[0u8; 5][..], &one[..30], &[0; 100]] {
         let rejected = reject(&[&one, rest].concat());
-        assert!(matches!(rejected, ValidateError::CorruptMessage(_)), "{rejected:?}");
+        assert_matches!(rejected, ValidateError::CorruptMessage(_));
     }
     for cut in 1..one.len() {
         let rejected = reject(&one[..cut]);
@@ -190,7 +193,7 @@ fn records_are_numbered_by_their_place() {
     let packed = with_payload(Codec::Gzip, &packed);
     assert_eq!(stored(&packed, &rules())[16..], batch(Codec::Gzip)[16..]);
     let on_core = ValidateOptions { allowed_bytes: Some(1 << 20), ..rules() };
-    assert!(matches!(check(&packed, &on_core), Err(ValidateError::OverAllowance)));
+    assert_matches!(check(&packed, &on_core), Err(ValidateError::OverAllowance));
 }
 
 #[test]
@@ -215,7 +218,7 @@ fn create_time_is_held_to_the_topics_window() {
             (&[i64::MIN], 0, i64::MIN),
         ] {
             let rejected = check(&of(bad), &window).expect_err("outside");
-            assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
+            assert_matches!(rejected, ValidateError::InvalidTimestamp(_));
             let errors = rejected.record_errors("t", 0);
             let message = format!(
                 "Timestamp {time} of message with offset {index} is out of range. The timestamp \
@@ -263,7 +266,7 @@ fn append_time_replaces_the_producers() {
         // A producer may not set LogAppendTime.
         let claimed = forged(batch(codec), 22, &[0x08 | codec.id()]);
         let rejected = check(&claimed, &options).expect_err("rejected");
-        assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
+        assert_matches!(rejected, ValidateError::InvalidTimestamp(_));
         // In a CreateTime topic the bit is cleared.
         let stored = stored(&claimed, &rules());
         assert_eq!(stored[22], codec.id());
@@ -309,7 +312,7 @@ fn control_records_keep_their_form() {
     };
     assert_eq!(stored(&bytes, &options)[16..], bytes[16..]);
     let rejected = check(&bytes, &ValidateOptions { origin: Origin::Client, ..options });
-    assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Control))));
+    assert_matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Control)));
 }
 
 #[test]
@@ -367,17 +370,11 @@ fn sizes_are_bounded_before_and_after() {
     let options = ValidateOptions { message_bytes_max: limit, ..rules() };
     check(&bytes, &options).expect("at the limit");
     let short = ValidateOptions { message_bytes_max: limit - 1, ..options };
-    assert!(matches!(
-        check(&bytes, &short),
-        Err(ValidateError::MessageTooLarge { size, limit: l }) if size == limit && l == limit - 1
-    ));
+    assert_matches!(check(&bytes, &short), Err(ValidateError::MessageTooLarge { size, limit: l }) if size == limit && l == limit - 1);
     let unpacked = ValidateOptions { compression: Some(Compression::new(Codec::None)), ..options };
-    assert!(matches!(
-        check(&bytes, &unpacked),
-        Err(ValidateError::MessageTooLarge { size, .. }) if size > 100_000
-    ));
+    assert_matches!(check(&bytes, &unpacked), Err(ValidateError::MessageTooLarge { size, .. }) if size > 100_000);
     let segment = ValidateOptions { segment_bytes: limit - 1, ..options };
-    assert!(matches!(check(&bytes, &segment), Err(ValidateError::RecordListTooLarge { .. })));
+    assert_matches!(check(&bytes, &segment), Err(ValidateError::RecordListTooLarge { .. }));
 }
 
 #[test]
@@ -391,10 +388,10 @@ fn a_bomb_is_too_large_and_is_opened_only_as_far_as_allowed() {
         let bomb = builder.build(&mut Codecs::default());
         let options = ValidateOptions { opened_bytes_max: 1 << 20, ..rules() };
         let rejected = check(&bomb, &options).expect_err("rejected");
-        assert!(matches!(rejected, ValidateError::OpensTooLarge(_)), "{rejected}");
+        assert_matches!(rejected, ValidateError::OpensTooLarge(_));
         let on_core = ValidateOptions { allowed_bytes: Some(1000), ..options };
         let (left, bytes) = Scratch::default().measure(|it| validate(&bomb, &on_core, it));
-        assert!(matches!((left, bytes), (Err(ValidateError::OverAllowance), 1000)));
+        assert_matches!((left, bytes), (Err(ValidateError::OverAllowance), 1000));
     }
 }
 
@@ -444,7 +441,7 @@ fn a_frame_that_kafkas_consumers_cannot_read_is_rejected() {
     for bytes in [with_payload(Codec::Lz4, &linked), with_payload(Codec::Zstd, &wide)] {
         assert_eq!(times(&bytes).len(), 3, "a stored batch of this kind can still be read");
         let rejected = check(&bytes, &rules());
-        assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_)))));
+        assert_matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_))));
     }
 }
 
@@ -468,10 +465,10 @@ fn a_follower_takes_what_its_epoch_covers_up_to_a_cut() {
     }
     assert!(check(&[], &options).expect("nothing").batches.is_empty());
     let backwards = [placed_at(10, 5), placed_at(12, 5)].concat();
-    assert!(matches!(
+    assert_matches!(
         check(&backwards, &options),
         Err(ValidateError::InvalidRecord(InvalidBatch::OffsetOrder { .. }))
-    ));
+    );
 }
 
 #[test]
@@ -479,10 +476,10 @@ fn a_controller_appends_in_its_own_epoch_only() {
     let options =
         ValidateOptions { origin: Origin::Controller, leader_epoch: LeaderEpoch(5), ..rules() };
     check(&[placed_at(7, 5), placed_at(10, 5)].concat(), &options).expect("valid");
-    assert!(matches!(
+    assert_matches!(
         check(&placed_at(7, 4), &options),
         Err(ValidateError::InvalidRecord(InvalidBatch::LeaderEpoch { .. }))
-    ));
+    );
 }
 
 #[test]

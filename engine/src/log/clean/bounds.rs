@@ -170,7 +170,7 @@ fn names_in(entries: &[DirEntry]) -> impl Iterator<Item = &str> {
 
 /// The progress in a file's name, whatever its checksum.
 fn parse(name: &str) -> Option<Progress> {
-    let (numbers, _checksum) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.rsplit_once('-')?;
+    let (numbers, _checksum) = name.strip_circumfix(PREFIX, SUFFIX)?.rsplit_once('-')?;
     let mut parts = numbers.split('-');
     let mut next = || parts.next()?.parse().ok();
     let (compacted_below, removed_below, clean_below) = (Offset(next()?), Offset(next()?), next()?);

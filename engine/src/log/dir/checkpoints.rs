@@ -280,7 +280,7 @@ const CHECKPOINT_BYTES: u64 = 64 << 20;
 /// write and sync. `CHECKPOINT_BYTES_MAX` caps the total.
 const CHECKPOINT_BYTES_PER_LOG: u64 = 1 << 20;
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
-const AGE_MAX: Duration = Duration::from_secs(300);
+const AGE_MAX: Duration = Duration::from_mins(5);
 /// The most logs whose side files share a sync.
 const GROUP: usize = 256;
 /// For fewer logs, a sync of each side file is cheaper than one of the file system.

@@ -259,4 +259,4 @@ const SMALL_BYTES: u64 = 1 << 20;
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Files that have been due for this long are removed at once. It is the default of `log.retention.check.interval.ms`,
 /// so the deletions of one check may take until the next.
-const BACKLOG_MAX: Duration = Duration::from_secs(300);
+const BACKLOG_MAX: Duration = Duration::from_mins(5);

@@ -108,7 +108,7 @@ impl JournalLimits {
 /// Whether a file of this name in a log directory is a journal. Earlier releases had one for each core.
 #[must_use]
 pub fn is_journal(name: &str) -> bool {
-    let core = name.strip_prefix("odradek-core-").and_then(|rest| rest.strip_suffix(".journal"));
+    let core = name.strip_circumfix("odradek-core-", ".journal");
     core.is_some_and(|core| core.parse::<u16>().is_ok()) || replay::is_unreplayed(name)
 }
 

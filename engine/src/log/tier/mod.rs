@@ -79,6 +79,6 @@ impl Log {
     /// The closed segments from the one with `offset` on, each with the offset after it.
     fn closed_from(&self, offset: i64) -> Vec<(std::rc::Rc<Segment>, i64)> {
         let segments = self.segments.starting_at(offset);
-        segments.windows(2).map(|pair| (std::rc::Rc::clone(&pair[0]), pair[1].base)).collect()
+        segments.array_windows().map(|[one, next]| (std::rc::Rc::clone(one), next.base)).collect()
     }
 }

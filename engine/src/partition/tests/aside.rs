@@ -1,5 +1,6 @@
 //! What recovery does with bytes that cannot be part of the log.
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -144,7 +145,7 @@ fn a_full_disk_keeps_the_tail_in_place_and_the_log_readable() {
         for _ in 0..2 {
             let rejected = partition.append_as_leader(batch(7, 1, 10), AppendOptions::default());
             let rejected = rejected.await.expect_err("no room");
-            assert!(matches!(rejected, AppendError::Log(LogError::DiskFull { .. })), "{rejected}");
+            assert_matches!(rejected, AppendError::Log(LogError::DiskFull { .. }));
         }
         assert_eq!(kept(&rt).await, Vec::<String>::new());
         partition.housekeep(rt.wall_ms()).await.expect("goes on");
@@ -176,7 +177,7 @@ fn a_later_batch_does_not_overtake_a_rejected_append() {
             let rejected =
                 partition.append_as_leader(batch(10, 1, bytes), AppendOptions::default());
             let rejected = rejected.await.expect_err(behind);
-            assert!(matches!(rejected, AppendError::Log(LogError::DiskFull { .. })), "{rejected}");
+            assert_matches!(rejected, AppendError::Log(LogError::DiskFull { .. }));
         }
         rt.sleep(Duration::from_millis(200)).await;
         assert_eq!(produce(&partition, batch(10, 1, 10)).await.first.0, 10);
@@ -197,7 +198,7 @@ fn half_an_append_is_not_committed_with_the_next() {
         // The append is left uncommitted, as if a panic had been caught here.
         let rejected = partition.append_as_leader(batch(11, 1, 10), AppendOptions::default());
         let rejected = rejected.await.expect_err("the log's end is not known");
-        assert!(matches!(rejected, AppendError::Log(LogError::Failed { .. })), "{rejected}");
+        assert_matches!(rejected, AppendError::Log(LogError::Failed { .. }));
     });
     world.crash(node, Crash::Kill);
     world.restart(node);

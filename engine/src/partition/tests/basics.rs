@@ -1,5 +1,7 @@
 //! Append, acknowledge, read, close, open again.
 
+use std::assert_matches;
+
 use config::TopicConfig;
 use futures_util::future::join_all;
 
@@ -97,7 +99,7 @@ fn what_is_appended_at_once_is_what_would_not_have_waited() {
         assert!(partition.append_now(&batch(60, 1, 10), AppendOptions::default()).is_none());
         drop(held);
         let rejected = partition.append_now(&batch(60, 1, 10_000_000), AppendOptions::default());
-        assert!(matches!(rejected, Some(Err(AppendError::Batch(_)))), "{rejected:?}");
+        assert_matches!(rejected, Some(Err(AppendError::Batch(_))));
         partition
             .acked(partition.log_end_in(partition.leader_epoch()))
             .await
@@ -221,7 +223,7 @@ fn appends_are_rejected_while_the_isr_is_too_small() {
         let partition = kit.open(TopicConfig::default()).await.expect("opens");
         let all = AppendOptions::default();
         let rejected = partition.append_as_leader(batch(1, 1, 1), all).await;
-        assert!(matches!(rejected, Err(crate::error::AppendError::NotLeader)));
+        assert_matches!(rejected, Err(crate::error::AppendError::NotLeader));
         let shortage = Some(IsrShortage { isr: 1, min: 2 });
         let acks = AckLimit { shortage, ..AckLimit::ALONE };
         let spec = LeaderSpec { epoch: LeaderEpoch(0), acks, mirror: None };

@@ -2,6 +2,7 @@
 //!
 //! A test describes records as a string of keys, in which a capital letter is a tombstone. Three fill a segment.
 
+use std::assert_matches;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -200,7 +201,7 @@ fn no_pass_uses_offsets_that_were_chosen_before_a_truncation() {
             put(&partition, "aAbcdefghi").await;
             let limits = CleanerLimits { map_bytes: 1 << 20, bytes_per_second: 1e12 };
             let cleaned = partition.clean(&Cleaner::new(&rt, limits), chosen, 2_000).await;
-            assert!(matches!(cleaned, Err(LogError::Retry)), "{end}: {cleaned:?}");
+            assert_matches!(cleaned, Err(LogError::Retry), "{end}");
             assert_eq!(compact_after(&rt, &partition, "").await, 1, "{end}");
         });
     }

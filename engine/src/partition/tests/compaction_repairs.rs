@@ -308,7 +308,7 @@ fn a_tombstone_stays_while_another_replica_is_repaired() {
         assert_eq!(compact_after(&rt, &partition, "aAbc").await, 1);
         partition.keep_removals_for_repair();
         assert_eq!(compact_after(&rt, &partition, "def").await, 0);
-        rt.sleep(Duration::from_secs(600)).await;
+        rt.sleep(Duration::from_mins(10)).await;
         assert_eq!(compact_after(&rt, &partition, "ghi").await, 1);
     });
 }

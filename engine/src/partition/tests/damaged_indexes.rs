@@ -1,5 +1,6 @@
 //! Damage in the index of aborted transactions, and in the files of an interrupted swap.
 
+use std::assert_matches;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -65,9 +66,9 @@ fn a_damaged_transaction_index_reverses_nothing_and_is_rebuilt_without_a_scrub()
                 let (kit, throttle) = (Kit::start(&rt).await, unthrottled(&rt));
                 let partition = kit.lead(config(), 1).await;
                 // Consumers retry at any moment.
-                assert!(matches!(committed(&partition).await[..], [] | [2]), "{case}");
+                assert_matches!(committed(&partition).await[..], [] | [2], "{case}");
                 partition.examine(&throttle).await.expect("examined");
-                assert!(matches!(committed(&partition).await[..], [] | [2]), "{case}");
+                assert_matches!(committed(&partition).await[..], [] | [2], "{case}");
                 partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("repaired");
                 assert_eq!(committed(&partition).await, [2], "{case}");
                 kit.dir.checkpoint().await.expect("written");
@@ -244,7 +245,7 @@ fn a_move_copies_no_transaction_index_that_a_scrub_has_found_wrong() {
         let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
         partition.scrub(&throttle).await.expect("scrubbed");
         let first = partition.begin_move(&target).await.expect("begins").expect("a move");
-        assert!(matches!(first.run(&throttle).await, Err(LogError::Corrupt { .. })));
+        assert_matches!(first.run(&throttle).await, Err(LogError::Corrupt { .. }));
         repair(&rt, &partition, &Copies::of(&log, &[])).await;
         let second = partition.begin_move(&target).await.expect("begins").expect("a move");
         assert!(matches!(second.run(&throttle).await, Ok(DirMoveOutcome::Moved { .. })));

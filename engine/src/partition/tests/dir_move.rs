@@ -5,6 +5,7 @@
 //!   offset on;
 //! - the producer can continue its sequence.
 
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
@@ -395,7 +396,7 @@ fn stays(fault: impl Fn(&World, NodeId) + 'static) {
         let it = partition.begin_move(two.other(&partition)).await.expect("begins");
         fault(&fails, node);
         let failed = it.expect("there is a way").run(&Throttle::new(&rt, 1e12)).await;
-        assert!(matches!(failed.err(), Some(LogError::Io { .. })));
+        assert_matches!(failed.err(), Some(LogError::Io { .. }));
         assert!(partition.future().is_none());
         let mut random = Choices(6);
         for _ in 0..5 {
@@ -780,6 +781,6 @@ fn without_its_new_directory_a_log_that_moved_is_missed() {
         };
         assert!(two.dirs[0].contents().knows(TOPIC, 0));
         let rejected = Partition::open(&two.cx, spec).await.err();
-        assert!(matches!(rejected, Some(crate::error::OpenError::Missing { .. })), "{rejected:?}");
+        assert_matches!(rejected, Some(crate::error::OpenError::Missing { .. }));
     });
 }

@@ -18,7 +18,7 @@ use crate::rt::sim::{Crash, DiskOp};
 
 const SECRET: u64 = 0x5a;
 const DEADLINE: Duration = Duration::from_secs(180);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn has_secret(rt: &Rt, path: &Path) -> bool {
     let bytes = rt.read_file(path, 16 << 20).await.expect("the file stays");

@@ -1,5 +1,6 @@
 //! Tests of replication to a follower, and of role changes during an append or a truncation.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -135,11 +136,11 @@ fn batches_that_do_not_continue_the_log_are_rejected() {
         let (records, leader_log) = fetch(&leader, 0).await;
         let stale = LeaderLog { epoch: LeaderEpoch(2), ..leader_log };
         let rejected = follower.append_as_follower(records.clone(), stale).await;
-        assert!(matches!(rejected, Err(FollowError::OtherRole { .. })), "{rejected:?}");
+        assert_matches!(rejected, Err(FollowError::OtherRole { .. }));
         let mut damaged = records.to_vec();
         *damaged.last_mut().expect("bytes") ^= 1;
         let rejected = follower.append_as_follower(Slice::from_vec(damaged), leader_log).await;
-        assert!(matches!(rejected, Err(FollowError::Batch(_))), "{rejected:?}");
+        assert_matches!(rejected, Err(FollowError::Batch(_)));
         assert_eq!(follower.offsets().log_end, Offset(0));
         follower.append_as_follower(records.clone(), leader_log).await.expect("taken");
         let again = follower.append_as_follower(records, leader_log).await;
@@ -157,7 +158,7 @@ fn batches_that_do_not_continue_the_log_are_rejected() {
         moved[..8].copy_from_slice(&5_i64.to_be_bytes());
         let leader_log = LeaderLog { epoch: LeaderEpoch(5), ..leader_log };
         let rejected = follower.append_as_follower(Slice::from_vec(moved), leader_log).await;
-        assert!(matches!(rejected, Err(FollowError::OldEpoch { .. })), "{rejected:?}");
+        assert_matches!(rejected, Err(FollowError::OldEpoch { .. }));
     });
 }
 
@@ -228,7 +229,7 @@ fn an_epoch_begins_behind_what_was_under_way() {
         assert!(!follower.is_settled() && !follower.is_leader());
         let next = follower.append_as_leader(batch(9, 1, 1), AppendOptions::default());
         let (replicated, appended) = join(append, next).await;
-        assert!(matches!(replicated, Err(FollowError::OtherRole { .. })), "{replicated:?}");
+        assert_matches!(replicated, Err(FollowError::OtherRole { .. }));
         assert_eq!(appended.expect("whoever comes next finds the new leader").first, before);
         assert!(follower.is_leader());
         assert_eq!(epochs(&follower), [(3, 0), (4, before.0)]);
@@ -248,7 +249,7 @@ fn a_leaders_append_that_waited_is_not_made_under_the_next_role() {
         assert!(append.as_mut().now_or_never().is_none(), "it waits for a new segment");
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(4) });
         let (appended, ()) = join(append, partition.settled()).await;
-        assert!(matches!(appended, Err(AppendError::NotLeader)), "{appended:?}");
+        assert_matches!(appended, Err(AppendError::NotLeader));
         assert_eq!(partition.offsets().log_end, Offset(1));
     });
 }
@@ -302,7 +303,7 @@ fn a_producer_goes_on_with_the_next_leader() {
         let again = produce(&follower, of(2)).await;
         assert!(again.duplicate && again.first == Offset(2), "{again:?}");
         let early = follower.append_as_leader(of(4), AppendOptions::default()).await;
-        assert!(matches!(early, Err(AppendError::Producer(_))), "{early:?}");
+        assert_matches!(early, Err(AppendError::Producer(_)));
         assert_eq!(produce(&follower, of(3)).await.first, Offset(3));
     });
 }
@@ -559,7 +560,7 @@ fn a_log_begins_anew_at_any_offset() {
             assert_eq!((partition.last_epoch(), partition.size_bytes()), (None, 0));
             assert!(partition.producers().is_empty());
             let outside = partition.read(from(offset - 1, 1)).await;
-            assert!(matches!(outside, Err(ReadError::OutOfRange { .. })), "{outside:?}");
+            assert_matches!(outside, Err(ReadError::OutOfRange { .. }));
         }
         fill(&partition, epoch).await;
         assert_eq!(read_all(&partition, 6).await.len(), 6);
@@ -598,8 +599,8 @@ fn a_crash_leaves_the_log_before_or_after_a_restart_and_no_gap() {
                 // The remaining records begin at the log start offset.
                 let first = found.first().map_or(offsets.log_end.0, |(first, ..)| *first);
                 assert_eq!(first, offsets.log_start.0, "{offsets:?}");
-                for pair in found.windows(2) {
-                    assert_eq!(pair[1].0, pair[0].1 + 1, "{found:?}");
+                for [one, next] in found.array_windows() {
+                    assert_eq!(next.0, one.1 + 1, "{found:?}");
                 }
                 produce(&partition, batch(1, 1, 10)).await;
                 offsets.log_start.0 > 0

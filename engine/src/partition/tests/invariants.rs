@@ -1,5 +1,6 @@
 //! A violated invariant takes its partition out of service, and nothing else.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ fn assert_contained(expected: &'static str, bug: impl AsyncFnOnce(&Rc<Partition>
         assert!(error.starts_with("t-0 stopped serving") && error.contains(expected), "{error}");
         assert!(error.contains("This is a bug") && error.contains("A restart recovers"), "{error}");
         let rejected = broken.append_as_leader(batch(2, 1, 1), AppendOptions::default()).await;
-        assert!(matches!(rejected, Err(AppendError::Log(LogError::Failed { .. }))), "{rejected:?}");
+        assert_matches!(rejected, Err(AppendError::Log(LogError::Failed { .. })));
         assert!(broken.read(from(0, 1)).await.is_err());
         assert_eq!(kit.cx.metrics.logs_failed.get(), 1);
         assert_eq!(produce(&other, batch(2, 1, 100)).await.first, Offset(2));
@@ -40,7 +41,7 @@ fn assert_contained(expected: &'static str, bug: impl AsyncFnOnce(&Rc<Partition>
         assert_eq!(read_all(&recovered, 0).await, [(0, 0, 0), (1, 1, 1)]);
         assert_eq!(produce(&recovered, batch(2, 1, 100)).await.first, Offset(2));
     });
-    assert_eq!(world.block_on(Duration::from_secs(600), test), Some(Ok(())));
+    assert_eq!(world.block_on(Duration::from_mins(10), test), Some(Ok(())));
     assert_eq!(world.violations().len(), 1);
     assert_eq!(world.panics().len(), 1, "no task has panicked");
 }

@@ -1,5 +1,6 @@
 //! A follower whose leader lacks committed records, or sends damaged ones.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -163,7 +164,7 @@ fn a_follower_copies_no_batch_with_a_wrong_checksum() {
             let mut damaged = intact.to_vec();
             damaged[at] ^= 1 << (at % 8);
             let copied = partition.append_as_follower(Slice::from_vec(damaged), leader).await;
-            assert!(matches!(copied, Err(FollowError::Batch(_))), "byte {at}: {copied:?}");
+            assert_matches!(copied, Err(FollowError::Batch(_)), "byte {at}");
             assert_eq!(partition.size_bytes(), 0, "byte {at}");
         }
         assert_eq!(partition.append_as_follower(intact, leader).await.ok(), Some(Offset(3)));

@@ -4,6 +4,7 @@ mod cuts;
 mod failover;
 mod gaps;
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -120,18 +121,18 @@ fn batches_that_do_not_continue_the_log_are_rejected_by_name() {
         let partition = copying(&kit, 0, OURS).await;
         let rejected = async |records| try_copy(&partition, records, 0).await.expect_err("bad");
         let error = rejected(source(&[(0, 5), (2, OURS)])).await;
-        assert!(matches!(error, MirrorError::EpochTooHigh { source_epoch: LeaderEpoch(OURS) }));
-        assert!(matches!(rejected(source(&[(2, 4)])).await, MirrorError::FallingEpoch { .. }));
-        assert!(matches!(rejected(source(&[(1, 5)])).await, MirrorError::OverlappingBatch { .. }));
-        assert!(matches!(rejected(source(&[(1 << 32, 5)])).await, MirrorError::GapTooLarge { .. }));
+        assert_matches!(error, MirrorError::EpochTooHigh { source_epoch: LeaderEpoch(OURS) });
+        assert_matches!(rejected(source(&[(2, 4)])).await, MirrorError::FallingEpoch { .. });
+        assert_matches!(rejected(source(&[(1, 5)])).await, MirrorError::OverlappingBatch { .. });
+        assert_matches!(rejected(source(&[(1 << 32, 5)])).await, MirrorError::GapTooLarge { .. });
         let mut old = source(&[(2, 5)]);
         old[16] = 1;
-        assert!(matches!(rejected(old).await, MirrorError::OldFormat { magic: 1 }));
+        assert_matches!(rejected(old).await, MirrorError::OldFormat { magic: 1 });
         let shortage = Some(IsrShortage { isr: 1, min: 2 });
         partition.set_ack_limit(LeaderEpoch(OURS), AckLimit { shortage, ..AckLimit::ALONE });
-        assert!(matches!(rejected(source(&[(2, 5)])).await, MirrorError::NotEnoughReplicas { .. }));
+        assert_matches!(rejected(source(&[(2, 5)])).await, MirrorError::NotEnoughReplicas { .. });
         lead(&partition, OURS + 1, MirrorRole::Stopping).await;
-        assert!(matches!(rejected(source(&[(2, 5)])).await, MirrorError::OtherRole { .. }));
+        assert_matches!(rejected(source(&[(2, 5)])).await, MirrorError::OtherRole { .. });
         assert_eq!(bases(&partition).await, [0]);
         assert_eq!(files(&rt, "mirrored-").await, [""; 0], "a log without gaps needs no file");
     });
@@ -145,7 +146,7 @@ fn clients_are_rejected_and_only_a_frozen_leader_accepts_markers() {
         for (epoch, role) in (OURS..).zip(roles) {
             lead(&partition, epoch, role).await;
             let sent = partition.append_now(&batch(1, 1, 10), AppendOptions::default());
-            assert!(matches!(sent, Some(Err(AppendError::Mirrored(it))) if it == role));
+            assert_matches!(sent, Some(Err(AppendError::Mirrored(it))) if it == role);
             let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
             let marked = partition.append_as_leader(failover::marker(5), options).await;
             assert_eq!(marked.is_ok(), role == MirrorRole::Frozen);

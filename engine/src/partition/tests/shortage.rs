@@ -1,5 +1,6 @@
 //! Tests that a lack of descriptors, memory or space fails no log, and that the work goes on afterwards.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -159,7 +160,7 @@ fn a_sync_is_repeated_only_if_it_has_not_begun() {
         disk.0.fail_next(disk.1, &segment(), DiskOp::Sync, libc::ENOSPC);
         let appended = partition.append_as_leader(batch(0, 1, 10), AppendOptions::default()).await;
         partition.acked(appended.expect("accepted").end()).await.expect_err("not synced");
-        assert!(matches!(partition.failure(), Some(LogError::Failed { .. })));
+        assert_matches!(partition.failure(), Some(LogError::Failed { .. }));
     });
 }
 
@@ -324,15 +325,12 @@ fn requests_give_up_behind_a_roll_that_waits_and_only_one_append_remains() {
             partition.append_unless_stalled(batch(tag, 1, 12_000), <_>::default(), Rc::default())
         };
         for appended in join_all((7..12).map(append)).await {
-            assert!(
-                matches!(&appended, Err(AppendError::Log(it)) if is_timeout(it)),
-                "{appended:?}"
-            );
+            assert_matches!(&appended, Err(AppendError::Log(it)) if is_timeout(it));
         }
         let read = partition.read_ready(from(0, 100)).await;
-        assert!(matches!(&read, Err(ReadError::Log(it)) if is_timeout(it)), "{read:?}");
+        assert_matches!(&read, Err(ReadError::Log(it)) if is_timeout(it));
         let found = partition.list_offset(OffsetQuery::AtTime(1_001), ReadBound::LogEnd).await;
-        assert!(matches!(&found, Err(ReadError::Log(it)) if is_timeout(it)), "{found:?}");
+        assert_matches!(&found, Err(ReadError::Log(it)) if is_timeout(it));
         partition.log_dir().checkpoint().await.expect("written without that log");
         assert_eq!(rt.stalled_dirs(), 1);
 

@@ -1,5 +1,6 @@
 //! Tests that failures outside a log's records do no harm.
 
+use std::assert_matches;
 use std::rc::Rc;
 
 use config::TopicConfig;
@@ -65,7 +66,7 @@ fn a_leadership_that_is_over_does_not_begin_again() {
         let held = LeaderEpochBlocked { requested: LeaderEpoch(5), held: LeaderEpoch(5) };
         assert_eq!(partition.become_leader(alone(5)), Err(held));
         let rejected = partition.append_as_leader(batch(1, 1, 1), AppendOptions::default()).await;
-        assert!(matches!(rejected, Err(AppendError::NotLeader)), "{rejected:?}");
+        assert_matches!(rejected, Err(AppendError::NotLeader));
         partition.become_leader(alone(6)).expect("a new epoch");
         produce(&partition, batch(1, 1, 1)).await;
     });

@@ -3,6 +3,7 @@
 mod join;
 mod waits;
 
+use std::assert_matches;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -123,7 +124,7 @@ fn a_segment_is_dropped_only_if_a_finished_upload_of_this_history_has_it() {
             assert_eq!(starts(&partition), (0, local_start), "{uploads:?}");
         }
         let read = partition.read(from(3, 1000)).await;
-        assert!(matches!(read, Err(ReadError::Remote(_))), "never out of range: {read:?}");
+        assert_matches!(read, Err(ReadError::Remote(_)), "never out of range");
     });
 }
 

@@ -1,6 +1,7 @@
 //! Tests that a transaction begins in a partition only while the coordinator's verification is
 //! still valid.
 
+use std::assert_matches;
 use std::rc::Rc;
 
 use config::TopicConfig;
@@ -99,10 +100,10 @@ fn a_check_is_retried_after_another_leader_and_ends_with_its_owner() {
         partition.become_leader(alone(2)).expect("a new epoch");
         for check in [as_leader, as_follower] {
             let rejected = write(&partition, 0, Some(&check)).await;
-            assert!(matches!(rejected, Err(AppendError::NotLeader)), "{rejected:?}");
+            assert_matches!(rejected, Err(AppendError::NotLeader));
             let id = check.id();
             drop(check);
-            assert!(matches!(partition.txn_check_holds(id, &[]), Ok(false)));
+            assert_matches!(partition.txn_check_holds(id, &[]), Ok(false));
         }
     });
 }

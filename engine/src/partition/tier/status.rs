@@ -153,4 +153,4 @@ impl Partition {
 const NO_STORE: &str = "the topic has remote.storage.enable=true, but this node has no store; give \
     it the same odradek.tier.url or rsm.config.* settings as the other nodes";
 /// How long an alarm stays in the status after its last cause.
-const ALARM_SHOWN: Duration = Duration::from_secs(600);
+const ALARM_SHOWN: Duration = Duration::from_mins(10);

@@ -1,5 +1,6 @@
 //! Tests of what only the real runtime does: threads, pinning and error reporting.
 
+use std::assert_matches;
 use std::{
     io::Read,
     net::TcpStream,
@@ -85,7 +86,7 @@ fn timers_fire_beside_later_and_dropped_ones(mode: IoMode) {
 
     let (done, finished) = mpsc::channel();
     let sleeps = main(move |rt| async move {
-        let mut later = rt.sleep(Duration::from_secs(600));
+        let mut later = rt.sleep(Duration::from_mins(10));
         for micros in 0..200 {
             assert!((&mut later).now_or_never().is_none());
             let _ = rt.sleep(Duration::from_micros(micros)).now_or_never();
@@ -160,7 +161,7 @@ fn a_function_that_panics_before_its_future_is_a_failed_core(mode: IoMode) {
 fn a_cpu_that_is_not_there_is_named(mode: IoMode) {
     let spec = CoreSpec { cpu: Some(9999), ..CoreSpec::default() };
     let rejected = start_on(mode, vec![(spec, main(|_| async {}))]).map(drop).unwrap_err();
-    assert!(matches!(rejected, StartError::Cpu { cpu: 9999, .. }), "{rejected}");
+    assert_matches!(rejected, StartError::Cpu { cpu: 9999, .. });
     assert!(rejected.to_string().contains("9999"));
 }
 

@@ -217,7 +217,7 @@ impl Drop for Timer {
 }
 
 /// The alarm is set even while no timer waits, so that it has the waker of its task.
-const ALARM_IDLE: Duration = Duration::from_secs(3600);
+const ALARM_IDLE: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

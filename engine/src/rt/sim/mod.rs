@@ -638,7 +638,7 @@ where
     rt.spawn("main result", async move { sink.set(Some(main.await)) }).detach();
     drop(rt);
     let mut got = None;
-    let limit = Duration::from_secs(86_400 * 365);
+    let limit = Duration::from_hours(365 * 24);
     world.run_until(limit, || {
         got = result.take();
         got.is_some()

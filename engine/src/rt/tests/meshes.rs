@@ -43,7 +43,7 @@ fn on_cores<M: Send + 'static>(
             let shared = Arc::clone(&shared);
             world.start_core(node, port.core(), move |rt| main(rt, port, shared));
         }
-        world.run_for(Duration::from_secs(600));
+        world.run_for(Duration::from_mins(10));
         assert_eq!((world.tasks(), world.panics()), (0, Vec::new()), "seed {seed}");
         reported.push(std::mem::take(&mut *shared.lock().unwrap()));
     }

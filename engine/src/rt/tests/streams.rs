@@ -1,5 +1,6 @@
 //! Listeners and streams.
 
+use std::assert_matches;
 use std::{cell::Cell, io, net::SocketAddr, path::PathBuf, rc::Rc, time::Duration};
 
 use futures_util::future::{Either, select};
@@ -339,7 +340,7 @@ behaviours! {
         for _ in 0..5 {
             let stream = rt.connect(listener.local_addr()).await.unwrap();
             // A handoff that is never adopted closes its connection instead of leaking it.
-            assert!(matches!(stream.recv(&mut [0; 1]).await, Ok(0) | Err(_)));
+            assert_matches!(stream.recv(&mut [0; 1]).await, Ok(0) | Err(_));
         }
         listener.shutdown();
         let (accepted, _) = accepting.await.unwrap();
@@ -397,7 +398,7 @@ behaviours! {
         rt.sleep(Duration::from_millis(2)).await;
         listener.shutdown();
         assert!(listener.accept().await.is_err());
-        assert!(matches!(unwanted.recv(&mut [0; 1]).await, Ok(0) | Err(_)), "closed, not leaked");
+        assert_matches!(unwanted.recv(&mut [0; 1]).await, Ok(0) | Err(_), "closed, not leaked");
     }
 
     async fn a_connection_is_handed_over(rt: Rt, _dir: PathBuf) {

@@ -102,7 +102,7 @@ behaviours! {
 
     async fn a_timer_loses_a_race_and_is_dropped(rt: Rt, _dir: PathBuf) {
         let quick = rt.sleep(Duration::from_millis(1));
-        let slow = rt.sleep(Duration::from_secs(3600));
+        let slow = rt.sleep(Duration::from_hours(1));
         assert!(matches!(select(quick, slow).await, Either::Left(_)));
     }
 

@@ -188,4 +188,4 @@ async fn find(core: &ApiCore, part: ListOffset) -> Result<Option<FoundOffset>, E
 }
 
 /// The limit on a request's wait for the object store, as for a long poll.
-const TIMEOUT_MAX: Duration = Duration::from_secs(300);
+const TIMEOUT_MAX: Duration = Duration::from_mins(5);

@@ -201,4 +201,4 @@ fn invalid(text: &'static str) -> Failure {
 /// The partitions in a session of which this broker has no replica.
 const ABSENT_MAX: usize = 1_000;
 /// The limit on a long poll, as for Fetch.
-const MAX_WAIT: Duration = Duration::from_secs(300);
+const MAX_WAIT: Duration = Duration::from_mins(5);

@@ -77,8 +77,8 @@ fn is_awaited(image: &Image, id: BrokerId, owner: &AsideOwner) -> bool {
 }
 
 /// A check lists the directory of every partition.
-const PAUSE: Duration = Duration::from_secs(3600);
+const PAUSE: Duration = Duration::from_hours(1);
 /// So that `odradek status` soon notices that an operator has removed the copies.
-const PAUSE_WITH_COPIES: Duration = Duration::from_secs(300);
+const PAUSE_WITH_COPIES: Duration = Duration::from_mins(5);
 /// How soon a shortened lifetime is noticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

@@ -246,6 +246,7 @@ const SPARE_AT_REST: usize = 1;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::cell::{Cell, RefCell};
     use std::pin::pin;
     use std::task::Waker;
@@ -449,7 +450,7 @@ mod tests {
         lane.push(Order::Pipelined, || Box::pin(async { panic!("on purpose") }));
         lane.push(Order::Pipelined, at_once);
         assert!(poll(&mut lane).is_ready());
-        assert!(matches!(lane.pop(), Some(Reply::Panicked(text)) if text == "on purpose"));
-        assert!(matches!(lane.pop(), Some(Reply::Silent)));
+        assert_matches!(lane.pop(), Some(Reply::Panicked(text)) if text == "on purpose");
+        assert_matches!(lane.pop(), Some(Reply::Silent));
     }
 }

@@ -44,7 +44,7 @@ impl Referrals {
 }
 
 /// How long after a node's start a name may still lead to it by mistake. That allows for several caches in a row.
-pub const NAMES_LATE_MAX: Duration = Duration::from_secs(300);
+pub const NAMES_LATE_MAX: Duration = Duration::from_mins(5);
 const SERIES_MIN: u32 = 3;
 /// The client also sends its login and its requests for metadata over the wrong connection.
 const REQUESTS_PER_REFERRAL: u64 = 4;

@@ -408,6 +408,8 @@ const WANTED_HASTE: u32 = 10;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const TIMEOUTS: Timeouts =
@@ -456,18 +458,18 @@ mod tests {
     #[test]
     fn every_activity_has_its_timeout() {
         assert!(after(Activity::Idle, 599, TIGHT).is_none());
-        assert!(matches!(after(Activity::Idle, 600, CALM), Some(CloseReason::Idle)));
+        assert_matches!(after(Activity::Idle, 600, CALM), Some(CloseReason::Idle));
         assert!(after(Activity::Inline, 599, TIGHT).is_none());
-        assert!(matches!(after(Activity::Inline, 600, CALM), Some(CloseReason::StalledFrame)));
+        assert_matches!(after(Activity::Inline, 600, CALM), Some(CloseReason::StalledFrame));
         for begun in [Activity::Filling, Activity::Probing] {
             assert!(after(begun, 599, CALM).is_none());
             assert!(after(begun, 9, TIGHT).is_none());
-            assert!(matches!(after(begun, 10, TIGHT), Some(CloseReason::StalledFrame)));
+            assert_matches!(after(begun, 10, TIGHT), Some(CloseReason::StalledFrame));
         }
         assert!(after(Activity::InLine, 10_000, TIGHT).is_none());
         assert!(after(Activity::Large, 9, CALM).is_none());
-        assert!(matches!(after(Activity::Large, 10, CALM), Some(CloseReason::StalledFrame)));
-        assert!(matches!(after(Activity::Large, 4, TIGHT), Some(CloseReason::StalledFrame)));
+        assert_matches!(after(Activity::Large, 10, CALM), Some(CloseReason::StalledFrame));
+        assert_matches!(after(Activity::Large, 4, TIGHT), Some(CloseReason::StalledFrame));
         assert!(after(Activity::Paused, 10_000, TIGHT).is_none());
     }
 
@@ -581,7 +583,7 @@ mod tests {
             (1..ticks).for_each(|_| watch.tick(TIMEOUTS, wanted));
             assert!(watch.killed().is_none(), "{keeps:?} {wanted:?}");
             watch.tick(TIMEOUTS, wanted);
-            assert!(matches!(watch.killed(), Some(CloseReason::SlowReader)));
+            assert_matches!(watch.killed(), Some(CloseReason::SlowReader));
         }
     }
 

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     const MONTH: i64 = 30 * 86_400_000;
-    const WAIT: Duration = Duration::from_secs(3600);
+    const WAIT: Duration = Duration::from_hours(1);
 
     fn minute(nth: u64) -> Instant {
         Instant::ZERO + Duration::from_secs(60 * nth)

@@ -266,7 +266,7 @@ const NAME_LEN_KEPT: usize = 200;
 /// Maximum number of shared accounts. Beyond it, each connection gets its own.
 const ACCOUNTS_MAX: usize = 100_000;
 /// The largest debt that one charge can add.
-const COST_MAX: Duration = Duration::from_secs(24 * 3600);
+const COST_MAX: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {

@@ -278,7 +278,7 @@ mod tests {
     fn settings(keys: JwksLocation) -> OAuth {
         OAuth {
             keys,
-            refresh: Duration::from_secs(3600),
+            refresh: Duration::from_hours(1),
             max_stale: Duration::from_secs(100),
             audiences: Vec::new(),
             allows_any_audience: false,

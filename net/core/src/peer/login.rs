@@ -125,4 +125,4 @@ const RENEWAL_PERCENT: u32 = 80;
 /// Minimum time between two authentications on one connection. Brokers reject more frequent ones.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
 /// Caps the session lifetime that a broker sends, so that adding it to the clock cannot overflow.
-const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);

@@ -195,9 +195,9 @@ const RETURN_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two checks for unreachable leaders.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(1);
 /// Kafka's default of `unclean.leader.election.interval.ms`.
-const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
+const UNCLEAN_INTERVAL: Duration = Duration::from_mins(5);
 /// Caps the interval at ten years: as good as never, and the clock does not overflow.
-const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
+const INTERVAL_MAX: Duration = Duration::from_hours(10 * 365 * 24);
 /// Tokens removed in one batch, as in Kafka.
 const TOKENS_MAX: usize = 1000;
 /// Elections in one batch, as in Kafka.

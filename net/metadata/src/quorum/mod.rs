@@ -594,4 +594,4 @@ pub fn monotonic(core: &Core) -> Duration {
 
 /// How long a resigning leader waits for the other voters to be notified.
 const FAREWELL: Duration = Duration::from_millis(500);
-const HOUSEKEEPING: Duration = Duration::from_secs(300);
+const HOUSEKEEPING: Duration = Duration::from_mins(5);

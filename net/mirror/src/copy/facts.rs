@@ -248,6 +248,6 @@ fn age_ms(now: Instant, at: Option<Instant>) -> i64 {
 }
 
 /// How long missed records stay among a partition's facts.
-const LOSS_SHOWN: Duration = Duration::from_secs(24 * 3600);
+const LOSS_SHOWN: Duration = Duration::from_hours(24);
 /// The facts do not wait longer for the disk with the mirror's file.
 const FILE_TIMEOUT: Duration = Duration::from_millis(200);

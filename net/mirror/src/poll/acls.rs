@@ -146,4 +146,4 @@ fn order(acl: &SourceAcl) -> ([&str; 3], [i8; 4]) {
 const ANY: i8 = 1;
 const ACLS_MAX: usize = 50_000;
 /// Restores a copy that was deleted here.
-const RESEND_AFTER: Duration = Duration::from_secs(300);
+const RESEND_AFTER: Duration = Duration::from_mins(5);

@@ -293,7 +293,7 @@ fn coordinator(image: &Image, group: &str) -> Option<BrokerId> {
 /// The pauses between the checks of a reading that waits.
 const CHECKS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The pause while no reading waits. A listing ends it.
-const IDLE: Duration = Duration::from_secs(3_600);
+const IDLE: Duration = Duration::from_hours(1);
 /// The offsets that are sent at once. A group counts as several.
 const SIZE_PER_ROUND: usize = 4_000;
 const GROUP_SIZE: usize = 16;

@@ -393,6 +393,8 @@ const LONG: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::{Endpoint, PeerError, Setback, no_response};
 
     #[test]
@@ -410,6 +412,6 @@ mod tests {
         let failed = no_response(&PeerError::Stranger { endpoint, reason: "wrong".to_owned() });
         assert!(failed.rank() > Setback::Later("z".to_owned()).rank());
         let both = failed.after("a node is missing".to_owned());
-        assert!(matches!(&both, Setback::Login(why) if why.ends_with("wrong")), "{both:?}");
+        assert_matches!(&both, Setback::Login(why) if why.ends_with("wrong"));
     }
 }

@@ -10,7 +10,6 @@
 //! this node from beginning a cluster, but it does not follow them.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -62,7 +61,7 @@ pub(super) struct Port<'a> {
 
 impl Port<'_> {
     /// Accepts connections until it is dropped, and keeps the most helpful caller in `best`.
-    pub(super) async fn listen(&self, best: &RefCell<Option<Caller>>) -> Infallible {
+    pub(super) async fn listen(&self, best: &RefCell<Option<Caller>>) -> ! {
         let serve = |accepted: Option<Stream>| async move {
             let Some(stream) = accepted else { return };
             let hear = async {

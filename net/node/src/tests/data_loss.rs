@@ -4,6 +4,7 @@ mod damaged_leaders;
 mod random_damage;
 mod undelete;
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -656,7 +657,7 @@ fn a_follower_that_cannot_use_unreplayed_records_sets_them_aside() {
     let names = cluster.on_disk(1, async |rt| rt.list_dir(Path::new("/b")).await);
     let names = names.iter().map(|it| it.name.to_string_lossy());
     let kept: Vec<_> = names.filter(|it| it.starts_with("odradek-unreplayed-")).collect();
-    assert!(matches!(&kept[..], [name] if name.ends_with(".aside.odradek")), "{kept:?}");
+    assert_matches!(&kept[..], [name] if name.ends_with(".aside.odradek"));
 }
 
 #[test]

@@ -191,7 +191,7 @@ fn quorum() -> Option<QuorumDescription> {
 }
 
 fn is_one_cluster() -> bool {
-    serving().windows(2).all(|pair| pair[0].node.cluster_id == pair[1].node.cluster_id)
+    serving().array_windows().all(|[one, next]| one.node.cluster_id == next.node.cluster_id)
 }
 
 #[test]

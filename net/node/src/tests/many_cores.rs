@@ -53,7 +53,7 @@ impl Brokers {
         let addrs = self.nodes.iter().map(|node| SocketAddr::new(self.world.ip(*node), 9092));
         let (rt, addrs) = (self.world.client_rt(), addrs.collect());
         let task = async move { client(rt, addrs).await };
-        self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
+        self.world.block_on(Duration::from_mins(10), task).expect("the client ends in time")
     }
 
     /// Stalls all cores of the broker at this index.

@@ -1,5 +1,6 @@
 //! A node with a log directory that cannot be used, from the start or because it hangs.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
@@ -88,7 +89,7 @@ fn a_directory_that_hangs_is_offline_until_a_restart_and_keeps_its_records() {
     assert!(node.stop().iter().all(Result::is_ok));
     node.boot();
     for (offset, on_b) in append(&node, "t").into_iter().zip(on_b) {
-        assert!(matches!((on_b, offset), (true, Some(1 | 2)) | (false, Some(3))), "{offset:?}");
+        assert_matches!((on_b, offset), (true, Some(1 | 2)) | (false, Some(3)), "{offset:?}");
     }
 }
 

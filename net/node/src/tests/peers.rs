@@ -1,5 +1,6 @@
 //! Tests of this node as a client of another Odradek node, and of a misbehaving one.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ fn requests_share_what_connections_there_are() {
             assert!(!versions.api_keys.is_empty());
         }
         let unknown = peers.call(&to, &VoteRequest::default(), TIMEOUT).await.err();
-        assert!(matches!(unknown, Some(PeerError::Protocol { .. })), "{unknown:?}");
+        assert_matches!(unknown, Some(PeerError::Protocol { .. }));
         let requests = (0..40).map(|_| peers.call(&to, &GREETING, TIMEOUT));
         let responses = futures_util::future::join_all(requests).await;
         assert!(responses.iter().all(Result::is_ok));
@@ -125,13 +126,13 @@ fn a_misbehaving_peer_fails_the_request() {
         rt.sleep(Duration::from_secs(99)).await;
         drop(stream);
     });
-    assert!(matches!(silent, PeerError::Silent { .. }), "{silent}");
+    assert_matches!(silent, PeerError::Silent { .. });
     let closed = against(|_, _stream| async {});
-    assert!(matches!(closed, PeerError::Closed { .. }), "{closed}");
+    assert_matches!(closed, PeerError::Closed { .. });
     let half = against(|_, stream| async move {
         drop(stream.send(&[&[0, 0, 0, 99, 0, 0, 0, 1, 7]]).await);
     });
-    assert!(matches!(half, PeerError::Closed { .. }), "{half}");
+    assert_matches!(half, PeerError::Closed { .. });
     let huge = against(|rt, stream| async move {
         drop(stream.send(&[&[0x7f, 0xff, 0xff, 0xff]]).await);
         rt.sleep(Duration::from_secs(99)).await;
@@ -156,7 +157,7 @@ fn a_refused_connection_is_distinguished_from_a_timeout() {
         let began = rt.now();
         for _ in 0..4 {
             let error = send().await.expect_err("nobody listens");
-            assert!(matches!(error, PeerError::Unreachable { refused: true, .. }), "{error}");
+            assert_matches!(error, PeerError::Unreachable { refused: true, .. });
         }
         // 20, 40 and 80 ms between the attempts.
         assert!(rt.now().since(began) >= Duration::from_millis(140));
@@ -172,7 +173,7 @@ fn a_silent_address_does_not_hide_the_others() {
     let [silent, rejecting] = [silent, rejecting].map(|node| shell.world.ip(node));
     shell.world.set_host("broker", &[silent, rejecting, shell.addr.ip()]);
     shell.world.set_host("cut-off", &[silent, rejecting]);
-    shell.run(Duration::from_secs(600), |rt, addr| async move {
+    shell.run(Duration::from_mins(10), |rt, addr| async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = |host: &str| Peer::anyone(Endpoint { host: host.to_owned(), port: addr.port() });
         for _ in 0..10 {

@@ -1,6 +1,7 @@
 //! Tests of metadata changes under failures: an oversized change, a panic, a slow disk, a partition
 //! that cannot be opened, a node that crashes halfway.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::pin;
@@ -65,7 +66,7 @@ fn a_change_too_large_for_a_batch_fails_alone() {
     });
     node.boot();
     let (large, created, topics) = node.taken(&found);
-    assert!(matches!(large, Some(ProposeError::TooLarge(_))), "{large:?}");
+    assert_matches!(large, Some(ProposeError::TooLarge(_)));
     assert_eq!((created, topics), (Ok(true), 1));
     assert!(node.stop().iter().all(Result::is_ok));
     node.boot();

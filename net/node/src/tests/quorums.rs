@@ -1,6 +1,7 @@
 //! Tests with several controllers: they elect a leader, survive its loss, and keep what was
 //! committed.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -231,5 +232,5 @@ fn a_node_that_waits_for_a_quorum_can_be_shut_down() {
     assert!(outcome.borrow().is_none(), "it waits: {outcome:?}");
     handle.stop();
     world.run_for(Duration::from_secs(1));
-    assert!(matches!(*outcome.borrow(), Some(Ok(()))), "{outcome:?}");
+    assert_matches!(*outcome.borrow(), Some(Ok(())), "{outcome:?}");
 }

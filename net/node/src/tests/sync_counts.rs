@@ -168,7 +168,7 @@ fn the_journals_of_all_drives_are_replayed_at_once_on_several_cores() {
     let mut node = on_four_drives(2, 4, 1);
     node.crash(Crash::Kill);
     // The core with the second directory's journal stands still, which delays no other journal.
-    node.world.pause(node.node, CoreId(1), Duration::from_secs(3_600));
+    node.world.pause(node.node, CoreId(1), Duration::from_hours(1));
     let before = node.world.disk_read_bytes(node.node);
     assert!(!node.try_boot());
     let journal = sizes(&node, ".journal")[0][0];

@@ -2,6 +2,7 @@
 
 mod restores;
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -264,7 +265,7 @@ fn the_parts_of_a_compressed_segment_have_one_size() {
         create(&node, "t", NO_LOCAL);
         fill(&node, "t", 2, 0);
         let sizes = sizes.take();
-        assert!(matches!(sizes[..], [4096, 4096, 4096, 4096, 1..=4096]), "{chunk}: {sizes:?}");
+        assert_matches!(sizes[..], [4096, 4096, 4096, 4096, 1..=4096], "{chunk}");
         assert_eq!(tier_of(&node, "t").local_start, 1);
         let (code, _, records) = with_client(&node, async |it| fetch(it, "t", 0, 0, 500).await);
         assert!(code == ErrorCode::NONE && records.len() > 20_000, "{code:?}");

@@ -1,5 +1,6 @@
 //! A deleted topic comes back on a single node. [`super::data_loss`] has the tests with replicas.
 
+use std::assert_matches;
 use std::path::Path;
 
 use engine::rt::sim::{Crash, DiskOp};
@@ -291,7 +292,7 @@ fn the_oldest_deletion_gives_way_before_a_write_is_rejected() {
     fill("live", 3);
     assert_eq!(listed(&node), [("older".to_owned(), false), ("newer".to_owned(), true)]);
     assert!(undelete(&node, "older", None).contains("no broker that was in sync still has"));
-    assert!(matches!(&lines.take()[..], [only] if only.contains("topic older")));
+    assert_matches!(&lines.take()[..], [only] if only.contains("topic older"));
     // Together with both deleted topics, this would not fit.
     fill("more", usize::try_from((total - used) / 1_000_000).expect("few"));
 }

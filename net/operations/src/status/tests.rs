@@ -9,6 +9,8 @@ mod mirrors;
 mod service;
 mod signing_keys;
 
+use std::assert_matches;
+
 use engine::error::LogError;
 use wire::msg::describe_facts::{
     CertificateFacts, CommitFacts, DifferenceFacts, DirFacts, FollowerFacts, GroupFacts,
@@ -848,5 +850,5 @@ fn a_node_may_stop_unless_that_breaks_something() {
     fence(&mut survey, 3, MissingFacts::Down);
     let status = judge(&survey);
     assert_eq!(status.may_stop(&survey, 3), Ok(StopImpact::DownAlready));
-    assert!(matches!(status.may_stop(&survey, 2), Ok(StopImpact::Breaks([_, ..]))));
+    assert_matches!(status.may_stop(&survey, 2), Ok(StopImpact::Breaks([_, ..])));
 }

@@ -156,6 +156,7 @@ pub const PASSWORD: &str = "ODRADEK_PASSWORD";
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
 
     use super::*;
@@ -170,7 +171,7 @@ mod tests {
         fs::write(&file, text).expect("writable");
         read(file.path(), &mut |it| warnings.push(it)).expect("valid");
         let expected = "line 7: this key is ignored; did you mean sasl.oauthbearer.scope?";
-        assert!(matches!(&warnings[..], [one] if one.ends_with(expected)), "{warnings:?}");
+        assert_matches!(&warnings[..], [one] if one.ends_with(expected));
         fs::write(&file, text.replace("hush", "'hush'")).expect("writable");
         let error = read(file.path(), &mut drop).expect_err("quotes");
         assert!(error.contains("line 6: sasl.") && !error.contains("hush"), "{error}");

@@ -96,6 +96,8 @@ const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::{Challenge, ClientFirst, Credential};
     use super::*;
 
@@ -127,7 +129,7 @@ mod tests {
         assert_eq!(client.respond(b"v=AAAA"), Err(ScramError::Impostor));
         for wrong in ["", "r=other,s=c2FsdA==,i=4096", "e=other-error"] {
             let (mut client, _) = ScramClient::begin(Hash::Sha256, "alice", "x", 1);
-            assert!(matches!(client.respond(wrong.as_bytes()), Err(ScramError::Malformed(_))));
+            assert_matches!(client.respond(wrong.as_bytes()), Err(ScramError::Malformed(_)));
         }
         let (mut client, _) = ScramClient::begin(Hash::Sha256, "alice", "x", 1);
         let busy = challenge.replace("4096", "2000000000");

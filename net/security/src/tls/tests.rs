@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
@@ -107,7 +108,7 @@ fn stores_that_cannot_be_used_say_why() {
         [&testdata!("server.p12")[..], testdata!("server.jks"), testdata!("server-encrypted.pem")]
     {
         let error = read_identity(store, Some("guess"), None).expect_err("another password");
-        assert!(matches!(error, StoreError::Locked(_)), "{error:?}");
+        assert_matches!(error, StoreError::Locked(_));
     }
     let of = |bytes: &[u8]| read_identity(bytes, None, None).expect_err("nothing to use");
     assert_eq!(of(testdata!("server-encrypted.pem")), StoreError::NeedsPassword);
@@ -120,7 +121,7 @@ fn stores_that_cannot_be_used_say_why() {
     let mut mixed = read_identity(SERVER, None, None).expect("a store");
     mixed.chain = read_identity(ALICE, None, None).expect("a store").chain;
     let error = options(mixed, ClientAuth::None).build().expect_err("another's certificate");
-    assert!(matches!(error, TlsError::Identity(_)), "{error:?}");
+    assert_matches!(error, TlsError::Identity(_));
 }
 
 #[test]

@@ -348,8 +348,8 @@ impl Run {
 /// The seeds up to this one are known to find the planted bugs. They gather no topics, which would change their runs.
 const PLANT_SEEDS: u64 = 100;
 /// Timeout for the workload. Clients normally need seconds, even with the waits for faults to pass.
-const RUN_MAX: Duration = Duration::from_secs(900);
-const AUDIT_MAX: Duration = Duration::from_secs(600);
+const RUN_MAX: Duration = Duration::from_mins(15);
+const AUDIT_MAX: Duration = Duration::from_mins(10);
 const START_MAX: Duration = Duration::from_secs(30);
 /// The delay before the simulated service manager restarts a node.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);

@@ -307,5 +307,5 @@ const REPORT_GAP: Duration = Duration::from_millis(1_100);
 const SAMPLE_GAP: Duration = Duration::from_millis(5);
 /// A partition moves after one in this many samples.
 const MOVE_ONE_IN: u64 = 20;
-const STEP_MAX: Duration = Duration::from_secs(300);
+const STEP_MAX: Duration = Duration::from_mins(5);
 const POLLS_MAX: u64 = 200_000_000;

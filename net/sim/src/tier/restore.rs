@@ -92,4 +92,4 @@ impl Loss {
     }
 }
 
-const RESTORE_MAX: Duration = Duration::from_secs(300);
+const RESTORE_MAX: Duration = Duration::from_mins(5);

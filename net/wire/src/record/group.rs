@@ -281,6 +281,8 @@ wire! {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn offset(expire_timestamp: i64) -> GroupRecord {
@@ -353,7 +355,7 @@ mod tests {
         let cut = key.get(..1).expect("it has two");
         for (key, value) in [(cut, None), (&*key, Some(&[0_u8, 5][..])), (&*key, Some(&[][..]))] {
             let damaged = GroupRecord::decode(key, value);
-            assert!(matches!(damaged, Err(GroupRecordError::Invalid { .. })), "{damaged:?}");
+            assert_matches!(damaged, Err(GroupRecordError::Invalid { .. }));
         }
     }
 }

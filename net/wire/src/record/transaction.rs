@@ -117,6 +117,8 @@ wire! {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn bytes(hex: &str) -> Vec<u8> {
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!((&*tombstone.id, tombstone.value), ("a", None));
         for damaged in [&b"\0"[..], &b"\0\0\0\x05a"[..]] {
             let error = TransactionRecord::decode(damaged, None);
-            assert!(matches!(error, Err(TransactionRecordError::Invalid { .. })), "{error:?}");
+            assert_matches!(error, Err(TransactionRecordError::Invalid { .. }));
         }
     }
 }

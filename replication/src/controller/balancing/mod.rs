@@ -442,9 +442,9 @@ fn is_other_moving(image: &Image, own: &[Running]) -> bool {
 pub const MOVES_MAX: usize = 16;
 /// How long no other reassignment must have been seen before a plan.
 const QUIET: Duration = Duration::from_secs(3);
-const PLAN_LIFE: Duration = Duration::from_secs(300);
+const PLAN_LIFE: Duration = Duration::from_mins(5);
 /// How long a move waits for a broker that restarts. A cancellation discards what it has copied.
 const DOWN_MAX: Duration = Duration::from_secs(60);
-const PAUSE_AFTER_CANCEL: Duration = Duration::from_secs(300);
-const PAUSE_AFTER_STALL: Duration = Duration::from_secs(3_600);
+const PAUSE_AFTER_CANCEL: Duration = Duration::from_mins(5);
+const PAUSE_AFTER_STALL: Duration = Duration::from_hours(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);

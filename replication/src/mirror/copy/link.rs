@@ -543,4 +543,4 @@ const LONG_POLL: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The source's throttle time is obeyed up to this limit.
-const THROTTLE_MAX: Duration = Duration::from_secs(300);
+const THROTTLE_MAX: Duration = Duration::from_mins(5);

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
@@ -177,9 +178,7 @@ fn nothing_is_fetched_without_enough_replicas_or_above_the_rate() {
     assert!(link.next_request(at(1), &empty, 0).is_none());
     let short = |_| Some(LogState { is_writable: false, ..log(0, 0) });
     let request = link.next_request(at(1), &short, ROOM).expect("the session forgets it");
-    assert!(
-        matches!(&request.kind, RequestKind::Session { fields, .. } if fields.changed.is_empty())
-    );
+    assert_matches!(&request.kind, RequestKind::Session { fields, .. } if fields.changed.is_empty());
     respond(&mut link, at(2), &[]);
     let resumes = link.wakes_at(at(2)).expect("a pause");
     assert_eq!(next(&mut link, resumes), Some((vec![0], vec![], false)));

@@ -481,5 +481,5 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 /// The most that one reading adds to a [`Hold`].
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Keeps the offsets from expiring. The coordinator writes only what differs or is about to expire.
-const RESEND_AFTER: Duration = Duration::from_secs(300);
+const RESEND_AFTER: Duration = Duration::from_mins(5);
 const RESEND_EMPTY_AFTER: Duration = Duration::from_secs(30);

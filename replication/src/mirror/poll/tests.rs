@@ -28,7 +28,7 @@ const OUTPUT: PartitionKey =
     PartitionKey { topic: TopicId(Uuid([2; 16])), partition: PartitionId(0) };
 
 fn copies() -> GroupCopies {
-    GroupCopies::new(Duration::from_secs(7 * 86_400))
+    GroupCopies::new(Duration::from_hours(7 * 24))
 }
 
 fn reading(copies: &GroupCopies, time: u64, offset: i64, is_stable: bool) -> Reading {

@@ -1,5 +1,7 @@
 //! Tests in which node 1 of three voters meets one fault at a time.
 
+use std::assert_matches;
+
 use super::*;
 
 const EPOCH: LeaderEpoch = LeaderEpoch(5);
@@ -80,7 +82,7 @@ fn a_pre_vote_that_came_too_early_is_repeated() {
     respond(&mut quorum, 2, REJECTED);
     assert_eq!(ring(&mut quorum), 1);
     respond(&mut quorum, 2, Vote { pre_vote: true, granted: true });
-    assert!(matches!(quorum.state(), State::Candidate(_)));
+    assert_matches!(quorum.state(), State::Candidate(_));
 }
 
 #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::cell::Cell;
 
 use super::*;
@@ -131,7 +132,7 @@ fn another_layout_is_no_conflict_but_a_rule_set_is() {
     from.versions.values_mut().next().unwrap().entry.definition.rule_set = rules;
     assert_eq!(Plan::new(&from, &to).conflicts.len(), 1);
     let found = rejections(&from, &Snapshot::default(), &CancelsAfter(usize::MAX.into())).unwrap();
-    assert!(matches!(&found[..], [only] if only.contains("ruleSet")), "{found:?}");
+    assert_matches!(&found[..], [only] if only.contains("ruleSet"));
 }
 
 #[test]

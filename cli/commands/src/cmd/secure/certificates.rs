@@ -133,7 +133,7 @@ fn new_key() -> Result<KeyPair> {
 fn params(hosts: Vec<String>, days: u32) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
-    let day = Duration::from_secs(24 * 3600);
+    let day = Duration::from_hours(24);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let epoch = date_time_ymd(1970, 1, 1);
     // Backdate by a day to allow for clock skew.

@@ -256,6 +256,7 @@ const BEGINS: &str = "\
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
 
     use super::*;
@@ -302,7 +303,7 @@ mod tests {
         assert!(of_first.is_some() && config.cluster_id == of_first);
         assert!(cluster(&names, u16::MAX).is_err());
         let five = cluster(&["a", "b", "c", "d", "e"].map(str::to_owned), 7000).expect("a cluster");
-        assert!(matches!(&five[0], Place::Joins { others, .. } if others.len() == 4));
+        assert_matches!(&five[0], Place::Joins { others, .. } if others.len() == 4);
     }
 
     #[test]

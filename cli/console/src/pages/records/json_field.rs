@@ -97,7 +97,7 @@ fn skip(first: &str, rest: &mut &str) -> Option<()> {
 
 /// The content of a string, and any other token as it is written.
 pub(super) fn text_of(token: &str) -> Cow<'_, str> {
-    match token.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+    match token.strip_circumfix('"', '"') {
         Some(text) if text.contains('\\') => {
             serde_json::from_str::<String>(token).map_or(Cow::Borrowed(text), Cow::Owned)
         }

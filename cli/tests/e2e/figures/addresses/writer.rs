@@ -70,8 +70,8 @@ impl Writer {
         drop(self);
         let logs = read_back(topic, *acked.last().expect("there were steps"));
         for (partition, log) in logs.iter().enumerate() {
-            if let Some(pair) = log.windows(2).find(|pair| pair[0] >= pair[1]) {
-                return Err(format!("{topic}-{partition} has step {} after {}", pair[1], pair[0]));
+            if let Some([one, next]) = log.array_windows().find(|[one, next]| one >= next) {
+                return Err(format!("{topic}-{partition} has step {next} after {one}"));
             }
             if let Some(step) = acked.iter().find(|it| log.binary_search(it).is_err()) {
                 return Err(format!(

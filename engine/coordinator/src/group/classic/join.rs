@@ -434,6 +434,6 @@ fn millis(ms: i32) -> Duration {
 }
 
 /// How long a new member's first JoinGroup may wait. Longer than a client waits for the response.
-const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 /// Memory overhead of a reserved member id, in addition to its length.
 const RESERVED_BYTES: usize = 160;

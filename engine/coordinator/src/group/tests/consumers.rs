@@ -1,5 +1,7 @@
 //! Tests of consumer groups, one heartbeat at a time.
 
+use std::assert_matches;
+
 use super::*;
 
 /// The response to a heartbeat.
@@ -422,7 +424,7 @@ fn invalid_requests_are_rejected_and_leave_no_state() {
     world.topics.set("t", 1);
     let many = (0..10_000).map(|n| format!("topic-{n}")).collect();
     let response = world.beat(ConsumerHeartbeat { topics: Some(many), ..first("a") });
-    assert!(matches!(response, Err(GroupError::TooLarge { .. })), "{response:?}");
+    assert_matches!(response, Err(GroupError::TooLarge { .. }));
     let response =
         world.beat(ConsumerHeartbeat { pattern: Some("a{1000}{1000}".into()), ..first("a") });
     assert_eq!(response, Err(GroupError::InvalidPattern));
@@ -436,7 +438,7 @@ fn invalid_requests_are_rejected_and_leave_no_state() {
         next("a", -2),
         next("a", -3),
     ] {
-        assert!(matches!(world.beat(invalid), Err(GroupError::InvalidRequest(_))));
+        assert_matches!(world.beat(invalid), Err(GroupError::InvalidRequest(_)));
     }
     assert!(world.shard.is_empty());
     world.beat(first("a")).expect("it may join");
@@ -444,7 +446,7 @@ fn invalid_requests_are_rejected_and_leave_no_state() {
     assert_eq!(world.beat(first("b")), Err(full));
     // More than a record can hold: the target stays as it was.
     world.topics.set("t", 100_000);
-    assert!(matches!(world.beat(next("a", 2)), Err(GroupError::TooLarge { .. })));
+    assert_matches!(world.beat(next("a", 2)), Err(GroupError::TooLarge { .. }));
     world.topics.set("t", 2);
     assert_eq!(world.beat(next("a", 2)).expect("a member").assignment, assigned(&[0, 1]));
 }
@@ -458,7 +460,7 @@ fn a_static_member_comes_back_to_a_full_group() {
     world.beat(first_static("a", "i")).expect("it may join");
     let leave = ConsumerHeartbeat { instance: Some("i".into()), ..next("a", -2) };
     world.beat(leave).expect("it leaves for a while");
-    assert!(matches!(world.beat(first("b")), Err(GroupError::Full { .. })));
+    assert_matches!(world.beat(first("b")), Err(GroupError::Full { .. }));
     let back = world.beat(first_static("c", "i")).expect("its place was kept");
     assert_eq!(back.assignment, assigned(&[0, 1]));
 }

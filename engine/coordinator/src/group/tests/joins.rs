@@ -1,5 +1,7 @@
 //! Tests of JoinGroup and SyncGroup.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -108,7 +110,7 @@ fn an_assignment_too_large_to_store_is_rejected() {
     let ticket = world.send_join(join("a"));
     let joined = world.joined(ticket).expect("it is alone");
     let sync = world.send_sync(&joined, &[("a", &[0; 5000])]);
-    assert!(matches!(world.synced(sync), Err(GroupError::TooLarge { .. })));
+    assert_matches!(world.synced(sync), Err(GroupError::TooLarge { .. }));
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
 }
 
@@ -124,7 +126,7 @@ fn invalid_joins_are_rejected() {
     for session_timeout_ms in [-1, 5_999, 1_800_001] {
         let odd = JoinRequest { session_timeout_ms, ..join("a") };
         let rejected = join_result(&mut world, odd);
-        assert!(matches!(rejected, Err(GroupError::InvalidSessionTimeout { .. })), "{rejected:?}");
+        assert_matches!(rejected, Err(GroupError::InvalidSessionTimeout { .. }));
     }
     assert_eq!(join_result(&mut world, rejoin("a")), Err(GroupError::UnknownMember));
     let without = JoinRequest { protocols: vec![], ..join("a") };

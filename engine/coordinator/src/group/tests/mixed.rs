@@ -1,5 +1,7 @@
 //! Tests of groups with members of both protocols, and of upgrades and downgrades.
 
+use std::assert_matches;
+
 use wire::subscription::{read_assignment, write_assignment};
 
 use super::consumers::{first, next};
@@ -480,7 +482,7 @@ fn classic_member_metadata_counts_towards_the_memory_limit() {
     assert!(world.memory.used() >= before + 100_000);
     let large = vec![("range".into(), subscription(&["t"])), ("more".into(), vec![0; 2 << 20])];
     let rejected = world.joins(JoinRequest { protocols: large, ..join("d") }).expect_err("no").0;
-    assert!(matches!(rejected, GroupError::TooLarge { .. }), "{rejected}");
+    assert_matches!(rejected, GroupError::TooLarge { .. });
     assert_eq!(world.leave("c", None), Ok(()));
     assert_eq!(world.memory.used(), before);
 }

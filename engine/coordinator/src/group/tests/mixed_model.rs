@@ -10,6 +10,8 @@
 //!
 //! A failure prints the seed that reproduces it.
 
+use std::assert_matches;
+
 use lean::SortedSet;
 use wire::subscription::{Subscription, read_assignment, write_assignment};
 
@@ -358,7 +360,7 @@ impl Run {
         for which in 0..self.clients.len() {
             self.act(which);
             self.settle();
-            assert!(matches!(self.clients[which].phase, Phase::Member), "it goes on");
+            assert_matches!(self.clients[which].phase, Phase::Member, "it goes on");
         }
     }
 

@@ -110,7 +110,7 @@ fn only_the_offset_with_too_long_metadata_is_rejected() {
     assert_eq!(world.shard.offsets("g").count(), 2);
 }
 
-const WEEK: Duration = Duration::from_secs(7 * 86_400);
+const WEEK: Duration = Duration::from_hours(7 * 24);
 
 #[test]
 fn offsets_expire_when_no_member_subscribes_to_the_topic() {
@@ -140,8 +140,8 @@ fn a_group_in_use_keeps_what_it_reads() {
     world.parts(ticket).expect("kept");
     let mut waited = Duration::ZERO;
     while waited < WEEK {
-        world.pass(Duration::from_secs(1_200));
-        waited += Duration::from_secs(1_200);
+        world.pass(Duration::from_mins(20));
+        waited += Duration::from_mins(20);
         assert_eq!(world.heartbeat(&joined), Ok(()));
     }
     world.shard.expire_offsets(world.now);

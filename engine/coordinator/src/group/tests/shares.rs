@@ -1,5 +1,7 @@
 //! Tests of share groups.
 
+use std::assert_matches;
+
 use wire::record::group::ShareRecord;
 
 use super::*;
@@ -201,11 +203,11 @@ fn bad_heartbeats_are_rejected_and_leave_nothing() {
     ];
     for heartbeat in &invalid {
         let outcome = world.share_beat(heartbeat);
-        assert!(matches!(outcome, Err(GroupError::InvalidRequest(_))), "{heartbeat:?}");
+        assert_matches!(outcome, Err(GroupError::InvalidRequest(_)), "{heartbeat:?}");
     }
     let topics = Some((0..100).map(|at| format!("{at:>20000}")).collect());
     let outcome = world.share_beat(&ShareHeartbeat { topics, ..joins("a") });
-    assert!(matches!(outcome, Err(GroupError::TooLarge { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(GroupError::TooLarge { .. }));
     assert_eq!(world.share_beat(&beats("a", 1)), Err(GroupError::NotFound));
     assert_eq!((world.memory.used(), world.log.len()), (0, 0));
     let known = world.first_sharer();

@@ -187,7 +187,7 @@ pub(in crate::log::journal) fn is_unreplayed(name: &str) -> bool {
 
 /// The topic id and the partition of the log whose unreplayed records a file of this name holds.
 pub(in crate::log) fn unreplayed_log(name: &str) -> Option<(Uuid, i32)> {
-    let (topic, partition) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.rsplit_once('-')?;
+    let (topic, partition) = name.strip_circumfix(PREFIX, SUFFIX)?.rsplit_once('-')?;
     Some((topic.parse().ok()?, partition.parse().ok()?))
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the operator's cuts. The sweeps try a crash and a failure at each of their steps.
 
+use std::assert_matches;
+
 use super::super::tier::{announce, tiered};
 use super::*;
 
@@ -224,7 +226,7 @@ fn a_cut_into_uploaded_segments_is_rejected() {
         assert_eq!(next.offsets(), 2..6, "neither a gap nor a missing epoch prevents an upload");
         drop(next);
         let rejected = partition.cut_for(Offset(0));
-        assert!(matches!(rejected, Err(MirrorError::CutUploaded { uploaded_end: Offset(2), .. })));
+        assert_matches!(rejected, Err(MirrorError::CutUploaded { uploaded_end: Offset(2), .. }));
         lead_after(&partition, cut(OURS + 1, 0), OURS + 1).await;
         assert_eq!(bases(&partition).await, [0, 4, 6]);
     });

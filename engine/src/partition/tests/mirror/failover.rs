@@ -1,5 +1,7 @@
 //! Tests of the end of a mirror, and of the followers of changing leaders.
 
+use std::assert_matches;
+
 use super::super::followers::fetch;
 use super::*;
 use crate::batch::control::EndTxnMarker;
@@ -210,6 +212,6 @@ fn a_frozen_leader_acknowledges_a_retry_and_nothing_new() {
         lead(&partition, 1, MirrorRole::Frozen).await;
         assert!(produce(&partition, numbered(0)).await.duplicate);
         let next = partition.append_as_leader(numbered(2), AppendOptions::default()).await;
-        assert!(matches!(next, Err(AppendError::Mirrored(MirrorRole::Frozen))));
+        assert_matches!(next, Err(AppendError::Mirrored(MirrorRole::Frozen)));
     });
 }

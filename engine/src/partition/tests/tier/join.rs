@@ -1,5 +1,7 @@
 //! Tests of a join: a follower empties its log and restarts it at the offset after a remote segment.
 
+use std::assert_matches;
+
 use lean::SortedSet;
 
 use super::*;
@@ -128,7 +130,7 @@ fn a_join_never_shortens_a_log() {
     on(&world, node, async |rt| {
         let partition = follower_with(&rt, 9).await;
         let joined = partition.start_from_remote(LeaderEpoch(1), start).await;
-        assert!(matches!(joined, Err(FollowError::Misplaced { .. })), "{joined:?}");
+        assert_matches!(joined, Err(FollowError::Misplaced { .. }));
         assert_eq!((starts(&partition), partition.offsets().log_end), ((0, 0), Offset(9)));
     });
 }

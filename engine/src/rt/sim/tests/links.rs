@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io;
 
 use super::*;
@@ -130,10 +131,10 @@ fn a_killed_process_resets_its_connections() {
     let stream = pair.connect();
     pair.round_trip(&stream, SECOND).unwrap();
     pair.world.crash(pair.server, Crash::Kill);
-    assert!(matches!(
+    assert_matches!(
         kind(pair.round_trip(&stream, SECOND)),
         Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
-    ));
+    );
     let addr = pair.addr;
     let refused = on_node(&pair.world, pair.client, |rt| async move { rt.connect(addr).await });
     assert_eq!(refused.map(drop).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);

@@ -506,7 +506,7 @@ fn replicated_topic(cx: &Cx, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
 
 /// Upper limit on a long poll, and so on how long it holds its memory. Clients typically request
 /// half a second, and never more than their request timeout.
-pub const MAX_WAIT: Duration = Duration::from_secs(300);
+pub const MAX_WAIT: Duration = Duration::from_mins(5);
 /// Special session epochs: 0 opens a session, −1 closes it.
 const OPENS: i32 = 0;
 const ENDS: i32 = -1;

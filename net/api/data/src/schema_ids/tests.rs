@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use config::SchemaValidation;
 use engine::batch::schema_ids::Visitor;
 use engine::rt::sim::{SimOptions, World};
@@ -102,7 +104,7 @@ fn lookups_and_the_cache_are_bounded() {
     run(VALID, |ids| async move {
         let values: Vec<_> = (0..=CACHE_SIZE_MAX).map(|id| framed(id, b"")).collect();
         let first = check(&ids, &values[..=LOOKUPS_MAX]).await;
-        assert!(matches!(first, Err(ValidateError::UncheckedSchemaIds)));
+        assert_matches!(first, Err(ValidateError::UncheckedSchemaIds));
         check(&ids, &values[..=LOOKUPS_MAX]).await.unwrap();
         for batch in values.chunks(LOOKUPS_MAX) {
             check(&ids, batch).await.unwrap();
@@ -136,7 +138,7 @@ fn only_the_first_batch_waits_long_for_a_registry_that_is_behind() {
             ids.rt.sleep(pause).await;
             let start = ids.rt.now();
             let checked = check(&ids, &[framed(1, b"")]).await;
-            assert!(matches!(checked, Err(ValidateError::UncheckedSchemaIds)));
+            assert_matches!(checked, Err(ValidateError::UncheckedSchemaIds));
             assert!((wait..2 * wait).contains(&ids.rt.now().since(start)));
         }
     });

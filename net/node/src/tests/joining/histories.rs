@@ -1,6 +1,7 @@
 //! Nodes with the records of two histories of one cluster. No replica enters the ISR with other records than its
 //! leader's, no bytes are lost, and both sides report the conflict.
 
+use std::assert_matches;
 use std::path::Path;
 
 use engine::batch::header::Batches;
@@ -445,11 +446,8 @@ fn a_voter_whose_id_another_history_has_given_out_reports_that_and_waits() {
 
     machines.boot(real, &[&join]);
     machines.pass(Duration::from_secs(20));
-    assert!(
-        matches!(&conflicts()[..], [it] if (it.leader, it.node) == (1, 2)),
-        "{:?}",
-        conflicts()
-    );
+    assert_matches!(&conflicts()[..], [it] if (it.leader, it.node) == (1, 2), "{:?}",
+        conflicts());
     assert!(machines.errors.lock().expect("one thread").is_empty(), "the real voter waits");
 
     [0, 3].into_iter().for_each(|machine| machines.kill(machine));

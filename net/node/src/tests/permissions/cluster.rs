@@ -152,7 +152,7 @@ impl Cluster {
     pub(crate) fn run<T: 'static>(&self, client: impl AsyncFnOnce(Rt) -> T + 'static) -> T {
         let rt = self.world.client_rt();
         let task = async move { client(rt).await };
-        self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
+        self.world.block_on(Duration::from_mins(10), task).expect("the client ends in time")
     }
 
     /// Creates ACLs as the admin through a broker, and waits until all nodes have them.

@@ -1,5 +1,6 @@
 //! Rights that only a group has hold on every path, and end with the first token that lacks the group.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -196,7 +197,7 @@ fn every_route_of_the_registry_is_served_by_the_right_of_a_group_until_the_user_
             let target = &target.replace("GUID", &guid);
             let mut client = log_in_with(&rt, addr, &[group_with((operation, kind))]).await;
             let (status, body) = call_registry(&mut client, method, target).await;
-            assert!(matches!(status, 200 | 404), "{method} {target}: {status} {body}");
+            assert_matches!(status, 200 | 404, "{method} {target}: {status} {body}");
             if let Some((_, rest)) = body.split_once(r#""guid":""#) {
                 rest[..36].clone_into(&mut guid);
             }

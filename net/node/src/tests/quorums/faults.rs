@@ -1,5 +1,6 @@
 //! One voter of three has a fault, and the quorum loses nothing.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use engine::batch::header::Batches;
@@ -62,7 +63,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_stops() {
     let controllers = Controllers::start(1, 3);
     let [first, ..] = controllers.settled();
     controllers.world.set_disk(controllers.nodes[first], Path::new("/data"), |disk| {
-        let hang = Duration::from_secs(3600);
+        let hang = Duration::from_hours(1);
         (disk.latency_min, disk.latency_max) = (hang, hang);
     });
     controllers.world.run_for(Duration::from_secs(33));
@@ -305,7 +306,7 @@ fn a_leader_whose_log_fails_hands_over_and_stops() {
     // The leader's next write, which fails, comes within half a second.
     controllers.world.run_for(Duration::from_millis(1_500));
     assert_eq!(controllers.epoch(other), before + 1);
-    assert!(matches!(*controllers.outcomes[leader].borrow(), Some(Err(_))));
+    assert_matches!(*controllers.outcomes[leader].borrow(), Some(Err(_)));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn schema(name: &str) -> String {
 /// Registers a version of `t-value`, and returns its id.
 pub(super) async fn register(registry: &Registry, name: &str) -> Result<i32, Response> {
     let response = call(registry, "POST /subjects/t-value/versions", &schema(name)).await;
-    let id = response.body.strip_prefix(r#"{"id":"#).and_then(|it| it.strip_suffix('}'));
+    let id = response.body.strip_circumfix(r#"{"id":"#, '}');
     id.and_then(|it| it.parse().ok()).ok_or(response)
 }
 

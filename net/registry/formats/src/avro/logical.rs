@@ -155,7 +155,7 @@ impl Logical {
                 is_uuid.then(|| number.to_be_bytes().to_vec())
             }
             (Self::Duration, Json::String(text)) => {
-                let (months, rest) = text.strip_prefix('P')?.strip_suffix('S')?.split_once('M')?;
+                let (months, rest) = text.strip_circumfix('P', 'S')?.split_once('M')?;
                 let (days, seconds) = rest.split_once("DT")?;
                 let mut bytes = Vec::new();
                 for part in

@@ -192,8 +192,8 @@ impl Members {
     pub(super) fn new(names: &mut dyn Iterator<Item = &String>) -> Result<Self, String> {
         let mut sorted: Vec<(String, usize)> = names.cloned().zip(0..).collect();
         sorted.cold_sort();
-        match sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(pair) => Err(pair[0].0.clone()),
+        match sorted.array_windows().find(|[one, next]| one.0 == next.0) {
+            Some([(name, _), _]) => Err(name.clone()),
             None => Ok(Self(sorted)),
         }
     }

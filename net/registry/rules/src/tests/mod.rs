@@ -125,7 +125,7 @@ fn request(line: &str) -> Request {
     let mut parts = line.splitn(3, ' ').map(str::to_owned);
     let (method, target) = (parts.next().unwrap(), parts.next().unwrap());
     let mut body = parts.next().unwrap_or_default();
-    if let Some(name) = body.strip_prefix('<').and_then(|it| it.strip_suffix('>')) {
+    if let Some(name) = body.strip_circumfix('<', '>') {
         body = primitive(name);
     }
     Request { method, target, body: body.into(), ..Request::default() }

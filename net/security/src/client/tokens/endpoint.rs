@@ -139,7 +139,7 @@ fn lifetime(token: &str, expires_in: &Value) -> Duration {
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 256 << 10;
 const LIFETIME_UNKNOWN: Duration = Duration::from_secs(60);
-const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
+const LIFETIME_MAX: Duration = Duration::from_hours(24);
 const NO_TOKEN: &str = "the response has no access_token";
 const CHECK_URL: &str = "check sasl.oauthbearer.token.endpoint.url";
 const STORES: &str =

@@ -26,7 +26,7 @@ pub fn token_in(content: &[u8]) -> Result<Secret, String> {
     }
     let mut lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     let (number, line) = lines.next().ok_or("it is empty")?;
-    let unquoted = ['"', '\''].iter().find_map(|it| line.strip_prefix(*it)?.strip_suffix(*it));
+    let unquoted = ['"', '\''].iter().find_map(|it| line.strip_circumfix(*it, *it));
     let token = unquoted.unwrap_or(line);
     let token = token.strip_prefix("Bearer ").unwrap_or(token);
     match lines.next() {

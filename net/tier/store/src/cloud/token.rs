@@ -216,7 +216,7 @@ const RETRY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) const SECONDS_LEFT_MIN: u64 = 10;
 pub(super) const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// The longest life that any of the clouds gives a token.
-const LIFE_MAX: Duration = Duration::from_secs(86_400);
+const LIFE_MAX: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {

@@ -267,5 +267,5 @@ fn is_missing(error: &io::Error) -> bool {
 
 /// The folder of unfinished objects. A topic's folder always ends in an id, so none has this name.
 const STAGING: &str = ".uploads";
-const STALE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
+const STALE_AFTER: Duration = Duration::from_hours(7 * 24);
 const RENAME_ATTEMPTS: u32 = 5;

@@ -106,7 +106,7 @@ fn a_paced_write_takes_a_turn_for_each_piece_and_ends_in_time() -> Result<(), St
     let counted = Arc::clone(&turns);
     let pace = Pace::new(&world.client_rt(), move |now, _| {
         counted.fetch_add(1, Ordering::Relaxed);
-        now + Duration::from_secs(3_600)
+        now + Duration::from_hours(1)
     });
     let body = pattern(1 << 20, 0);
     let action = Action::Put { body: vec![body.clone()] };

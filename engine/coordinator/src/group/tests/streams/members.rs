@@ -1,5 +1,7 @@
 //! Members join, hand tasks over, commit, and leave.
 
+use std::assert_matches;
+
 use wire::record::group::streams::{Endpoint, KeyValue};
 
 use super::*;
@@ -242,11 +244,11 @@ fn malformed_heartbeats_leave_nothing_behind() {
         beats("a", -3),
     ] {
         let error = rejected(&mut world, heartbeat.clone());
-        assert!(matches!(error, GroupError::InvalidRequest(_)), "{error} for {heartbeat:?}");
+        assert_matches!(error, GroupError::InvalidRequest(_), "{error} for {heartbeat:?}");
     }
     assert_eq!(rejected(&mut world, beats("a", 1)), GroupError::NotFound);
     let huge = StreamsHeartbeat { process: Some("p".repeat(2 << 20)), ..joins("a") };
-    assert!(matches!(rejected(&mut world, huge), GroupError::TooLarge { .. }));
+    assert_matches!(rejected(&mut world, huge), GroupError::TooLarge { .. });
     assert_eq!((world.log.len(), world.memory.used()), (0, 0));
     accepted(&mut world, joins("a"));
     let beyond =

@@ -1,5 +1,7 @@
 //! Topologies, their partition counts, and their internal topics.
 
+use std::assert_matches;
+
 use wire::record::group::streams::CopartitionGroup;
 
 use super::*;
@@ -118,7 +120,7 @@ fn the_first_topology_stays_until_the_group_is_deleted() {
         accepted(&mut world, beats(member, -1));
     }
     for other in [of(1, "d", ["0", "2"]), of(2, "d", ["0", "1"])] {
-        assert!(matches!(rejected(&mut world, other), GroupError::InvalidRequest(_)));
+        assert_matches!(rejected(&mut world, other), GroupError::InvalidRequest(_));
     }
     world.delete();
     accepted(&mut world, of(1, "d", ["0", "2"]));
