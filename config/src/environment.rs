@@ -20,8 +20,6 @@ mod target;
 
 use std::path::Path;
 
-use lean::Sort;
-
 pub(crate) use target::Target;
 
 use crate::choice::LogLevel;
@@ -159,8 +157,8 @@ fn settings(variables: impl IntoIterator<Item = (String, String)>) -> (Vec<Setti
     if !settings.is_empty() && settings.iter().all(|it| it.key != "cluster.id") {
         settings.extend(cluster);
     }
-    settings.cold_sort_by_key(|it| (bitnami_name(&it.variable).is_none(), it.variable.clone()));
-    strangers.cold_sort();
+    settings.sort_by_key(|it| (bitnami_name(&it.variable).is_none(), it.variable.clone()));
+    strangers.sort();
     (settings, strangers)
 }
 

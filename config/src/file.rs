@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use lean::Sort;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -86,7 +85,7 @@ pub(crate) fn in_folder(folder: &Path) -> io::Result<(Vec<PathBuf>, Vec<PathBuf>
             misnamed.push(path);
         }
     }
-    files.cold_sort();
+    files.sort();
     Ok((files, misnamed))
 }
 
@@ -156,7 +155,7 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
         }
     }
     let Reader { mut entries, mut errors, .. } = reader;
-    entries.cold_sort_by_key(|(at, _)| *at);
+    entries.sort_by_key(|(at, _)| *at);
     let entries: Vec<Entry> = entries.into_iter().map(|(_, entry)| entry).collect();
     let mut seen = BTreeSet::new();
     for entry in &entries {

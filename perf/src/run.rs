@@ -13,7 +13,6 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use lean::Sort;
 
 use crate::access::Access;
 use crate::clock::Clock;
@@ -480,7 +479,7 @@ impl Session<'_> {
 fn local_listeners(control: &Control, topics: &[TopicView]) -> Vec<u32> {
     let leaders = topics.iter().flat_map(brokers).map(|(address, _)| address);
     let mut addresses: Vec<_> = leaders.chain([control.address()]).collect();
-    addresses.cold_sort();
+    addresses.sort();
     addresses.dedup();
     let process = |address: SocketAddr| {
         if address.ip().is_loopback() { cost::listener(address) } else { None }

@@ -1,7 +1,6 @@
 //! Lists, creates and deletes ACLs.
 
 use anyhow::Result;
-use lean::Sort as _;
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
 use wire::msg::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
@@ -49,7 +48,7 @@ pub fn list(cluster: &mut Cluster, principal: Option<&str>) -> Result<Vec<Acl>> 
             host: acl.host.to_owned(),
         }));
     }
-    acls.cold_sort();
+    acls.sort();
     Ok(acls)
 }
 

@@ -6,7 +6,6 @@ pub mod values;
 use std::fmt;
 
 use anyhow::{Context, Result};
-use lean::Sort as _;
 use wire::msg::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse,
@@ -165,7 +164,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Entry>
     let found = response.results.first().context(SILENCE)?;
     check_code(found.error_code, found.error_message).with_context(|| resource.to_string())?;
     let mut entries: Vec<_> = found.configs.iter().map(|it| entry(&it)).collect();
-    entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
 }
 

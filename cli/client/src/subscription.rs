@@ -1,7 +1,6 @@
 //! The subscriptions and assignments of [`wire::subscription`], with flat lists of partitions.
 
 use anyhow::{Context, Result};
-use lean::Sort as _;
 use wire::subscription::{
     PartitionsByTopic, Subscription as Encoded, read_partitions, write_assignment,
 };
@@ -43,7 +42,7 @@ pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>> {
         return Ok(Vec::new());
     }
     let mut partitions = flat(&read_partitions(bytes).context("failed to decode an assignment")?);
-    partitions.cold_sort();
+    partitions.sort();
     Ok(partitions)
 }
 

@@ -6,7 +6,7 @@
 //! and SUBTRACT never touch theirs, and a later command knows what a killed one has left.
 
 use anyhow::Result;
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::error_code::ErrorCode;
 use wire::msg::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -130,7 +130,7 @@ pub fn add_default_rates(entries: &mut Vec<configs::Entry>) {
             documentation: Some(key.doc.to_owned()),
         });
     }
-    entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
 pub(crate) const SENDERS: &str = "leader.replication.throttled.replicas";

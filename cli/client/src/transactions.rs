@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use connection::KeyType;
-use lean::Sort as _;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
@@ -47,7 +46,7 @@ impl Transaction {
             let of = |index| TopicPartition::new(topic.topic, index);
             partitions.extend(topic.partitions.iter().map(of));
         }
-        partitions.cold_sort();
+        partitions.sort();
         Self {
             state: found.transaction_state.to_owned(),
             producer_id: found.producer_id,
@@ -90,7 +89,7 @@ pub fn open(cluster: &mut Cluster, gaps: &mut Gaps) -> Result<Vec<(String, Trans
             "{left_out} left out, because at most {OPEN_MAX} of each broker are shown"
         ));
     }
-    open.cold_sort_by_key(|(_, it)| it.start_ms);
+    open.sort_by_key(|(_, it)| it.start_ms);
     Ok(open)
 }
 
@@ -122,7 +121,7 @@ pub fn list(
     if let Some(unknown) = unknown_state {
         anyhow::bail!("{unknown} is not a transaction state; states are {STATES}");
     }
-    listed.cold_sort();
+    listed.sort();
     Ok(listed)
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 
 use config::logins::MechanismKind;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 
 use crate::cache::lock;
 
@@ -24,7 +24,7 @@ impl Mechanisms {
     /// All that are offered, the likeliest first.
     pub(crate) fn for_user(&self, user: &str) -> Vec<MechanismKind> {
         let (likely, mut all) = (lock(&self.likely).get(user).copied(), self.offered.clone());
-        all.cold_sort_by_key(|it| Some(*it) != likely);
+        all.sort_by_key(|it| Some(*it) != likely);
         all
     }
 

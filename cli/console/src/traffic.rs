@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
-use lean::Sort as _;
 use operations::survey::Survey;
 use wire::msg::describe_facts::{TopicFacts, section};
 use wire::primitives::Uuid;
@@ -35,7 +34,7 @@ impl Traffic {
         }
         let known = survey.cluster.topics.iter().filter_map(|it| Some((it.id, rates(survey, it)?)));
         let mut known: Vec<(Uuid, Rates)> = known.collect();
-        known.cold_sort_by_key(|it| Reverse(it.1[0].saturating_add(it.1[1])));
+        known.sort_by_key(|it| Reverse(it.1[0].saturating_add(it.1[1])));
         let topics = known[..known.len().min(TOPICS_MAX)].to_vec();
         samples.push_back(Sample { time_ms: now_ms, topics });
     }

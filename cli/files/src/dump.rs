@@ -10,7 +10,6 @@ use engine::batch::{BatchView, Record, Records, TimestampType};
 use engine::compress::Codecs;
 use engine::ids::Offset;
 use engine::producer::txn_index::TxnIndex;
-use lean::Sort as _;
 
 use crate::segment::{SegmentReader, Tail, base_offset, extension, read_index, read_time_index};
 use crate::{records, tier};
@@ -63,7 +62,7 @@ pub(crate) fn each_file(
             .map(|entry| Ok(entry?.path()))
             .collect::<Result<_>>()?;
         files.retain(|f| f.is_file());
-        files.cold_sort();
+        files.sort();
         for file in &files {
             visit(file)?;
         }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Context, Result, bail};
 use client::format::{base64, java_double};
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use wire::cursor::Cursor;
 use wire::schema::{Shape, Spec, StructShape, WireVersion};
 
@@ -124,7 +124,7 @@ impl Printer {
         if of.name == "PartitionChangeRecord" {
             // Move the ELR fields to the end, as Kafka prints them: its schema declares them after a field
             // with a higher tag.
-            names.cold_sort_by_key(|name| ELR.contains(name));
+            names.sort_by_key(|name| ELR.contains(name));
         }
         let parts = names.iter().filter_map(|name| {
             let value = written.get(name)?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use client::batches::open;
 use engine::batch::{BatchView, Records};
 use engine::compress::Codecs;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use operations::words::count;
 
 use crate::gaps::Gaps;
@@ -81,7 +81,7 @@ pub fn partition_dirs(path: &Path) -> Result<Vec<PathBuf>> {
             dirs.push(dir);
         }
     }
-    dirs.cold_sort();
+    dirs.sort();
     if dirs.is_empty() {
         bail!("{} holds no partition: no directory in it has a .log file", path.display());
     }
@@ -93,7 +93,7 @@ fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir).with_context(|| format!("can't read {}", dir.display()))?;
     let mut files: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     files.retain(|f| extension(f) == "log" && base_offset(f).is_ok());
-    files.cold_sort();
+    files.sort();
     Ok(files)
 }
 

@@ -8,7 +8,6 @@ use anyhow::Result;
 use clap::{Args, Parser};
 use client::cluster::{Cluster, host_port};
 use client::conn::{Rejection, check_code};
-use lean::Sort as _;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
@@ -127,7 +126,7 @@ fn unregister(cluster: &mut Cluster, kind: i8, broker_id: i32) -> Result<()> {
 }
 
 fn table(mut nodes: Vec<DescribeClusterBroker<'_>>, kind: i8) -> String {
-    nodes.cold_sort_by_key(|it| it.broker_id);
+    nodes.sort_by_key(|it| it.broker_id);
     let hosts = nodes.iter().map(|it| it.host.len()).max().unwrap_or(100);
     let racks = nodes.iter().filter_map(|it| Some(it.rack?.chars().count())).max().unwrap_or(10);
     let line = |[id, host, port, rack, state, role]: [&str; 6]| {

@@ -11,7 +11,7 @@ use engine::compress::Codecs;
 use engine::ids::PartitionId;
 use engine::log::dir::{OffsetFile, TopicPartition};
 use files::segment::{SegmentReader, base_offset, extension};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use net_node::open_txns::{self, LoggedTransaction};
 use wire::record::metadata::MetadataRecord;
 
@@ -169,7 +169,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
         entries => entries.with_context(|| format!("can't read {}", dir.display()))?,
     };
     let mut files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    files.cold_sort();
+    files.sort();
     Ok(files)
 }
 

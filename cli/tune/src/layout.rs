@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use anyhow::{Result, ensure};
 use config::cpus;
-use lean::Sort as _;
 
 use crate::args::{CpuList, TuneArgs};
 use crate::machine::Machine;
@@ -45,7 +44,7 @@ impl Layout {
     pub(super) fn divide(machine: &Machine, args: &TuneArgs) -> Result<Self> {
         let core = |cpus: Vec<usize>| Core { node: machine.cpus[&cpus[0]].node, cpus };
         let mut all: Vec<Core> = machine.cores().into_iter().map(core).collect();
-        all.cold_sort_by_key(|core| core.node);
+        all.sort_by_key(|core| core.node);
         let kept = usable(machine, "--reserved-cpus", args.reserved_cpus.as_ref())?;
         let named = usable(machine, "--interrupt-cpus", args.interrupt_cpus.as_ref())?;
         let (reserved, free): (Vec<_>, Vec<_>) =

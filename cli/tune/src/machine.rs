@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use config::hardware::disk::Disk;
 use config::hardware::sysfs::{self, cpu_list, number, text};
 use config::{cpus, limits};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use crate::cards::{self, Card};
 use crate::interrupts::Interrupts;
@@ -98,7 +98,7 @@ impl Machine {
             cores.entry(cpu.core).or_default().push(number);
         }
         let mut cores: Vec<_> = cores.into_values().collect();
-        cores.cold_sort();
+        cores.sort();
         cores
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use lean::{Sort as _, SortedSet};
+use lean::SortedSet;
 
 use super::sysfs::{self, number, text};
 
@@ -110,7 +110,7 @@ fn drives_below(device: PathBuf) -> Vec<Drive> {
         }
         pending.extend(lower.iter().filter_map(|name| whole(&slaves.join(name))));
     }
-    drives.cold_sort_by(|one, other| one.name.cmp(&other.name));
+    drives.sort_by(|one, other| one.name.cmp(&other.name));
     drives
 }
 

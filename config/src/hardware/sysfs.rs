@@ -4,8 +4,6 @@
 use std::fs;
 use std::path::Path;
 
-use lean::Sort as _;
-
 use crate::cpus;
 
 /// A file's content without the white space around it.
@@ -26,7 +24,7 @@ pub fn cpu_list(path: &Path) -> Option<Vec<usize>> {
 pub fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
-    names.cold_sort();
+    names.sort();
     names
 }
 

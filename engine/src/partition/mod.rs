@@ -54,7 +54,7 @@ use std::sync::Arc;
 
 use config::{Durability, TopicConfig};
 use futures_util::future::LocalBoxFuture;
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 
 pub use crate::batch::validate::Origin;
 pub use crate::error::MirrorRole;
@@ -437,7 +437,7 @@ fn entries_of(spec: &PartitionSpec, note: Option<&Note>) -> Vec<Entry> {
     let mut entries = dir.entries(spec.topic_id, spec.partition.0);
     if let Some(note) = note.filter(|it| dir.is_ours() || it.is_of_deletion()) {
         entries.push(note.entry.clone());
-        entries.cold_sort_by_key(|entry| std::cmp::Reverse(entry.offset));
+        entries.sort_by_key(|entry| std::cmp::Reverse(entry.offset));
     }
     entries
 }

@@ -6,8 +6,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use lean::Sort;
-
 use super::Instant;
 
 /// The recent syncs of all cores in one directory.
@@ -38,7 +36,7 @@ impl SyncTimes {
     pub(super) fn typical(&self, now: Instant) -> Option<Duration> {
         let recent = self.0.iter().filter(|it| now < it.began + AGE_MAX);
         let mut means: Vec<_> = recent.map(|it| it.total / it.count).collect();
-        means.cold_sort();
+        means.sort();
         (means.len() > PERIODS_MAX / 2).then(|| means[(means.len() - 1) / 2])
     }
 }

@@ -5,7 +5,6 @@
 
 use std::fmt;
 
-use lean::Sort;
 use smallvec::SmallVec;
 use wire::cursor::Cursor;
 use wire::error::DecodeError;
@@ -152,7 +151,7 @@ impl RemoteSegment {
         if start < 0 || end < start || end == i64::MAX {
             return Err(FormatError(format!("{start} to {end} is no range of offsets")));
         }
-        self.epochs.cold_sort();
+        self.epochs.sort();
         let ascend = self.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1);
         if self.epochs.is_empty() || !ascend {
             return Err(FormatError("the leader epochs are missing or do not ascend".to_owned()));

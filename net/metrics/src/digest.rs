@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::families::{
     BudgetLimitMetrics, BudgetMetrics, BuildMetrics, BusyPartitionMetrics, CertificateMetrics,
@@ -289,7 +289,7 @@ fn topics(
     let named =
         by_topic.keys().filter_map(|id| Some((&*report.image.topics().get(*id)?.name, *id)));
     let mut named: Vec<(&str, TopicId)> = named.collect();
-    named.cold_sort();
+    named.sort();
     shown.choose(&named, limit);
     let mut rows: Vec<(&str, Snapshot)> = Vec::new();
     let mut other: Option<Snapshot> = None;
@@ -395,7 +395,7 @@ fn lags<'a>(
         ((group.as_str(), topic.as_str()), lag.snapshot())
     });
     let mut lags: Vec<_> = lags.collect();
-    lags.cold_sort_by_key(|(pair, _)| *pair);
+    lags.sort_by_key(|(pair, _)| *pair);
     metrics.lags_untold.add(level(lags.len().saturating_sub(limit) as u64));
     lags.truncate(limit);
     let rows = lags.iter().map(|((group, topic), lag)| (vec![*group, *topic], lag));

@@ -1,7 +1,6 @@
 //! The health checks: whether a node is alive, ready for clients, and caught up.
 
 use engine::ids::PartitionId;
-use lean::Sort;
 use replication::image::{ConfigResource, Topic, directory};
 
 use super::{Phase, Report};
@@ -40,7 +39,7 @@ pub fn missing(report: &Report) -> Vec<String> {
     }
     let mut failed: Vec<_> =
         report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter()).collect();
-    failed.cold_sort();
+    failed.sort();
     // Each core reports a failed directory separately.
     failed.dedup_by(|later, first| later.0 == first.0);
     missing.extend(

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use lean::Sort as _;
 use wire::msg::describe_facts::{GroupFacts, LagSample, Position, ReplicaFacts};
 
 use crate::partition::TopicPartition;
@@ -130,7 +129,7 @@ pub fn produced(survey: &Survey, partitions: &[PartitionLag]) -> Option<f64> {
 /// Up to `count` partitions that lag, the furthest behind first.
 pub fn furthest(partitions: &[PartitionLag], count: usize) -> Vec<&PartitionLag> {
     let mut lagging: Vec<_> = partitions.iter().filter(|it| it.records() > Some(0)).collect();
-    lagging.cold_sort_by_key(|it| Reverse(it.records()));
+    lagging.sort_by_key(|it| Reverse(it.records()));
     lagging.truncate(count);
     lagging
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use engine::batch::header::{BatchView, Batches, is_zero_header};
 use engine::ids::{BrokerId, Offset};
-use lean::Sort as _;
 use replication::image::{Image, LevelRange, LoadError, Loader};
 use replication::quorum::{DataVersion, ElectionState, SnapshotId, Voter, VoterSet, snapshot};
 use replication::record::{self, Content};
@@ -30,7 +29,7 @@ impl Metadata {
         mut names: Vec<String>,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     ) -> Result<Self, String> {
-        names.cold_sort();
+        names.sort();
         let read = |path: &Path| read(path).map_err(|error| format!("{}: {error}", path.display()));
         let newest = names.iter().filter_map(|name| SnapshotId::parse(name)).max();
         let (loader, id) = match newest {

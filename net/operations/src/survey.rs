@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 pub use wire::msg::describe_facts::DescribeFactsResponse as Facts;
 use wire::msg::describe_facts::{
     ClusterFacts, PartitionFacts, QuorumFacts, RegisteredNode, ReplicaFacts, TopicFacts, section,
@@ -128,7 +128,7 @@ impl Survey {
                 }),
             }
         }
-        self.cluster.nodes.cold_sort_by_key(|it| it.id);
+        self.cluster.nodes.sort_by_key(|it| it.id);
     }
 
     /// Fails if another node has responded at the address of node `id`.

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use engine::rt::sim::{Crash, DiskOp};
-use lean::Sort;
 
 use crate::rng::Rng;
 
@@ -216,7 +215,7 @@ pub(crate) fn plan(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     for _ in 0..rng.below(4) {
         plan.push((moment(rng, operations), *rng.pick(&Fault::ALL[Fault::FIRST..])));
     }
-    plan.cold_sort();
+    plan.sort();
     plan
 }
 
@@ -228,7 +227,7 @@ pub(crate) fn plan_for_cluster(rng: &mut Rng, operations: u32) -> Vec<(u32, Faul
     for _ in 0..rng.between(2, 5) {
         plan.push((moment(rng, operations), *rng.pick(&Fault::OF_CLUSTERS)));
     }
-    plan.cold_sort();
+    plan.sort();
     plan
 }
 

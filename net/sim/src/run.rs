@@ -13,7 +13,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use replication::fact::Fact;
 
 use crate::absence;
@@ -506,11 +506,11 @@ async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
         let files = rt.list_dir(&dir).await.unwrap_or_default().into_iter();
         let logs = files.filter(|file| file.name.to_string_lossy().ends_with(".log"));
         let mut logs: Vec<_> = logs.map(|file| (dir.join(&file.name), file.len)).collect();
-        logs.cold_sort();
+        logs.sort();
         logs.pop();
         found.extend(logs.into_iter().filter(|(_, len)| *len > 0));
     }
-    found.cold_sort();
+    found.sort();
     found
 }
 

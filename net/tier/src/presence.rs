@@ -12,7 +12,6 @@ use engine::rt::Instant;
 use engine::rt::store::{Object, StoreErrorKind};
 use engine::tier::{Tier, TierJobError};
 use futures_util::lock::Mutex;
-use lean::Sort as _;
 use replication::controller::notes::Note;
 
 use super::delete::ATTEMPTS;
@@ -82,7 +81,7 @@ async fn find_other(core: &TierCore, tier: &Tier) -> Result<(), TierJobError> {
             let others = brokers.filter(|it| it.id != core.node.id && it.serves_tiers());
             others.map(|it| (it.fenced, it.id)).collect()
         });
-        others.cold_sort();
+        others.sort();
         // A broker that is down may never have written its object.
         let Some(&(false, running)) = others.first() else { return Ok(()) };
         for (_, id) in others.into_iter().take(OTHERS_MAX) {

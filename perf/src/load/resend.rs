@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result};
-use lean::Sort;
 use wire::error_code::ErrorCode;
 use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use wire::primitives::{Records, Uuid};
@@ -198,7 +197,7 @@ impl Resend {
             }
         }
         for (link, mut keys) in ready {
-            keys.cold_sort();
+            keys.sort();
             let mut turns: VecDeque<Key> = keys.into_iter().map(|(_, key)| key).collect();
             while !turns.is_empty() && cx.links[link].in_flight.len() < self.depth {
                 let parcels = self.next_request(cx, &mut turns);
@@ -326,7 +325,7 @@ impl Resend {
             parcels.extend(stream.queue.drain(..).map(|(parcel, _)| parcel));
         }
         self.waiting.clear();
-        parcels.cold_sort_by(|a, b| a.first.cmp(&b.first));
+        parcels.sort_by(|a, b| a.first.cmp(&b.first));
         for parcel in &parcels {
             self.fail(parcel);
             self.settle(cx, parcel, now);

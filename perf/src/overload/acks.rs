@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use lean::Sort;
-
 use crate::load::flood::Ack;
 
 /// A time span in nanoseconds since 1970.
@@ -27,7 +25,7 @@ impl Acks {
     pub(super) fn longest_gap(&self, period: &Period) -> u64 {
         let mut times: Vec<u64> = self.within(period).map(|ack| ack.at_ns).collect();
         times.extend([period.start, period.end]);
-        times.cold_sort();
+        times.sort();
         times.array_windows().map(|[one, next]| next - one).max().unwrap_or(0)
     }
 
@@ -44,7 +42,7 @@ impl Acks {
     pub(super) fn latency(&self, period: &Period, quantile: f64) -> Option<f64> {
         let due = self.0.iter().filter(|ack| period.contains(&ack.due_ns));
         let mut latencies: Vec<u64> = due.map(|ack| ack.at_ns - ack.due_ns).collect();
-        latencies.cold_sort();
+        latencies.sort();
         let rank = (latencies.len() as f64 * quantile).ceil() as usize;
         latencies.get(rank.checked_sub(1)?).map(|latency| *latency as f64)
     }

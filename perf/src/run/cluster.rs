@@ -5,7 +5,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use lean::Sort;
 
 use super::RunOptions;
 use crate::access::Access;
@@ -24,7 +23,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn find(control: &mut Control, options: &RunOptions) -> Result<Self> {
         let mut brokers = control.brokers()?;
-        brokers.cold_sort();
+        brokers.sort();
         let RunOptions { bootstrap, access, retries, .. } = options.clone();
         Ok(Self { brokers, bootstrap, access, retries })
     }

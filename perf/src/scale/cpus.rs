@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result};
-use lean::Sort;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 /// The CPUs that this process may use: a quarter for the load, and the rest for brokers.
@@ -35,7 +34,7 @@ impl Cpus {
         let ranked = cores.into_values().flat_map(|threads| threads.into_iter().enumerate());
         let mut brokers: Vec<(usize, usize)> = ranked.collect();
         let load = brokers.split_off(brokers.len() - brokers.len().div_ceil(LOAD_ONE_IN));
-        brokers.cold_sort_by_key(|(rank, _)| *rank);
+        brokers.sort_by_key(|(rank, _)| *rank);
         let cpus = |ranked: Vec<(usize, usize)>| ranked.into_iter().map(|(_, cpu)| cpu).collect();
         Self { brokers: cpus(brokers), load: cpus(load) }
     }

@@ -1,6 +1,6 @@
 //! Evens out the log directories of each broker.
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 
 use super::even::{Begin, Bins, Item, Load, Rules, add, spread};
 use super::layout::{Layout, replica_load};
@@ -23,7 +23,7 @@ pub(super) fn even(layout: &Layout<'_>, plan: &mut Plan) {
     for (broker, held) in held.iter().enumerate().filter(|(_, held)| !held.is_empty()) {
         even_broker(layout, broker, held, plan);
     }
-    plan.directory_moves.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    plan.directory_moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
 }
 
 /// `held` has each partition of the broker with its directory.

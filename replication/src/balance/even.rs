@@ -7,8 +7,6 @@
 
 mod swap;
 
-use lean::Sort;
-
 use super::Reason;
 
 /// A count, bytes, and bytes per second.
@@ -104,7 +102,7 @@ impl Bins {
     pub(super) fn relieve(&mut self, items: &mut [Item], excess: &mut [i64], on: &mut impl Rules) {
         let is_over = |item: &&mut Item| excess[item.bin] > 0 && item.bytes > 0;
         let mut over: Vec<_> = items.iter_mut().filter(is_over).collect();
-        over.cold_sort_by_key(|item| -item.bytes);
+        over.sort_by_key(|item| -item.bytes);
         // First the largest that do not overshoot, and then the smallest that do.
         for overshoots in [false, true] {
             for item in &mut over {

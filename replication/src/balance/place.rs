@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use engine::ids::BrokerId;
-use lean::Sort;
 
 use super::even::{Begin, Bins, Item};
 use super::layout::{Layout, name};
@@ -29,7 +28,7 @@ pub fn drain(cluster: &Cluster, broker: BrokerId, racks: Racks) -> Result<Plan, 
     bins.open.retain(|it| *it != leaving);
     let mut items = layout.items(&bins, |_, holder| holder == leaving);
     // The largest first, while there is most room.
-    items.cold_sort_by_key(|item| Reverse(item.bytes));
+    items.sort_by_key(|item| Reverse(item.bytes));
     for item in &mut items {
         check_movable(&cluster.partitions[item.partition])?;
         let to = target(&layout, &mut bins, item, Some(leaving), racks)?;
@@ -76,7 +75,7 @@ fn largest_first(cluster: &Cluster, is_chosen: impl Fn(&Partition) -> bool) -> V
     let partitions = &cluster.partitions;
     let mut chosen: Vec<_> =
         (0..partitions.len()).filter(|it| is_chosen(&partitions[*it])).collect();
-    chosen.cold_sort_by_key(|it| Reverse(partitions[*it].bytes));
+    chosen.sort_by_key(|it| Reverse(partitions[*it].bytes));
     chosen
 }
 

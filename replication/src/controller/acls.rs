@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 use wire::record::metadata::{
     AccessControlEntryRecord, MetadataRecord, RemoveAccessControlEntryRecord,
 };
@@ -156,7 +156,7 @@ impl Controller {
                 filter.check()?;
                 let found = filter.candidates(self.image.acls()).filter(|acl| filter.matches(acl));
                 let mut found: Vec<_> = found.cloned().collect();
-                found.cold_sort_by_key(|acl| acl.id);
+                found.sort_by_key(|acl| acl.id);
                 gone.extend(found.iter().map(|acl| acl.id));
                 Ok(found)
             })

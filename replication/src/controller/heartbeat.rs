@@ -10,7 +10,6 @@
 use std::time::Duration;
 
 use engine::ids::{BrokerId, PartitionId, TopicId};
-use lean::Sort;
 use wire::primitives::Uuid;
 use wire::record::metadata::BrokerRegistrationChangeRecord;
 
@@ -150,7 +149,7 @@ impl Controller {
             }
         }
         let eligible = self.decide(records, ());
-        keys.cold_sort();
+        keys.sort();
         keys.dedup();
         let records = self.elect_most_complete(now, &keys);
         eligible.then(self.decide(records, ()))

@@ -20,7 +20,7 @@
 
 use config::Config;
 use engine::ids::{BrokerId, LeaderEpoch, TopicId};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::record::metadata::MetadataRecord;
 
 use super::restore::Undelete;
@@ -125,7 +125,7 @@ impl Deleted {
         let ids = under(image, KEY.to_owned()).filter(|(rest, _)| !rest.contains('.'));
         let parsed = ids.filter_map(|(id, value)| Self::parse(TopicId(id.parse().ok()?), value));
         let mut all: Vec<_> = parsed.collect();
-        all.cold_sort_by_key(|it| it.deleted_ms);
+        all.sort_by_key(|it| it.deleted_ms);
         all
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use config::TopicConfig;
 use config::tier::METADATA_TOPIC;
 use engine::ids::{BrokerId, TopicId};
-use lean::{Sort as _, SortedSet};
+use lean::SortedSet;
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::notes::Note;
@@ -77,7 +77,7 @@ impl Controller {
             let surplus = old.len() + records.len() - DELETIONS_MAX;
             let mut old: Vec<_> =
                 old.iter().map(|(key, at)| (at.parse::<i64>().ok(), key)).collect();
-            old.cold_sort();
+            old.sort();
             records.extend(old.into_iter().take(surplus).map(|(_, key)| record(key.clone(), None)));
         }
         records

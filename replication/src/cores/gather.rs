@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::ops::{Add, Sub};
 
 use engine::ids::{CoreId, TopicId};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::hot::{APPEND_COST, GAIN_MIN, Load, ROUNDS_MIN};
 use super::{Move, PartitionKey, first_owner};
@@ -213,7 +213,7 @@ impl PartitionGatherer {
         let mut hosts: Vec<(CoreId, Cost)> = others.into_iter().collect();
         hosts.retain(|(core, _)| core.index() >= first_owner(cores.len()));
         // Of equal cores, core 0 comes last, because it also handles the metadata.
-        hosts.cold_sort_by_key(|&(core, used)| (!present.contains(&core), used, Reverse(core)));
+        hosts.sort_by_key(|&(core, used)| (!present.contains(&core), used, Reverse(core)));
         let mut plan = Vec::new();
         for (host, mut used) in hosts.into_iter().take(width / 2) {
             for stays in [true, false] {

@@ -16,7 +16,7 @@
 use std::cmp::Reverse;
 
 use engine::ids::CoreId;
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::{Move, PartitionKey, first_owner};
 
@@ -87,7 +87,7 @@ impl HotPartitions {
             }
         }
         let mut quietest: Vec<_> = (0..).map(CoreId).take(cores).collect();
-        quietest.cold_sort_by_key(|core| totals[core.index()]);
+        quietest.sort_by_key(|core| totals[core.index()]);
         let mut targets = quietest.clone();
         let before = std::mem::replace(&mut self.streaks, vec![0; cores]);
         let mut moves = Vec::new();

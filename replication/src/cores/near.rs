@@ -4,7 +4,7 @@
 //! share of the work, also on a NUMA node that has no drive.
 
 use engine::ids::{CoreId, TopicId};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::{CoreMap, PartitionKey, Placement, first_owner};
 
@@ -22,7 +22,7 @@ impl CoreMap {
         // Equal cores take new partitions from one NUMA node after the other, so that all drives fill evenly
         // from near cores.
         let mut order: Vec<CoreId> = self.ids().collect();
-        order.cold_sort_by_key(|core| {
+        order.sort_by_key(|core| {
             let (rank, count) = self.rank_on_numa_node(*core);
             ((2 * rank + 1) * nodes.len() / count.max(1), *core)
         });

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
-use lean::Sort;
 use rpds::RedBlackTreeMapSync;
 use wire::primitives::Uuid;
 use wire::record::metadata::{
@@ -84,7 +83,7 @@ pub(super) fn replay(image: &mut Image, record: &MetadataRecord) -> Result {
 fn register_broker(image: &mut Image, record: &RegisterBrokerRecord) {
     let id = BrokerId(record.broker_id);
     let mut directories = record.log_dirs.clone();
-    directories.cold_sort();
+    directories.sort();
     let broker = Broker {
         id,
         epoch: record.broker_epoch,
@@ -121,7 +120,7 @@ fn change_broker(image: &mut Image, record: &BrokerRegistrationChangeRecord) -> 
     }
     if !record.log_dirs.is_empty() {
         broker.directories.clone_from(&record.log_dirs);
-        broker.directories.cold_sort();
+        broker.directories.sort();
     }
     if let Some(cordoned) = &record.cordoned_log_dirs {
         broker.cordoned = Some(cordoned.clone());

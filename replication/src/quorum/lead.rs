@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use wire::plant::PlantedBug;
 use wire::record::control::{KRaftVersionRecord, LeaderChangeMessage, LeaderChangeVoter};
 
@@ -204,7 +204,7 @@ impl Quorum {
         let fetched =
             |id| leadership.progress(set, id).map_or(leadership.since, |progress| progress.fetched);
         let mut times: Vec<Duration> = others.map(fetched).collect();
-        times.cold_sort_by(|a, b| b.cmp(a));
+        times.sort_by(|a, b| b.cmp(a));
         let needed = set.voters.len() / 2 + 1 - usize::from(self.is_voter());
         // The latest time since which a majority of the voters has fetched.
         let last = match needed {
@@ -247,7 +247,7 @@ impl Quorum {
                 (end, ReplicaKey { id, directory: voter.directory })
             })
             .collect();
-        successors.cold_sort_by_key(|(end, _)| std::cmp::Reverse(*end));
+        successors.sort_by_key(|(end, _)| std::cmp::Reverse(*end));
         let successors: Vec<ReplicaKey> = successors.into_iter().map(|(_, key)| key).collect();
         let (leader, epoch) = (self.config.node, self.epoch());
         self.state = State::Resigned;

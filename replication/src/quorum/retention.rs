@@ -6,7 +6,6 @@
 //! below it are deleted too.
 
 use engine::ids::Offset;
-use lean::Sort;
 
 use super::snapshot::SnapshotId;
 
@@ -48,7 +47,7 @@ pub fn retain(
     now_ms: i64,
 ) -> RetentionPlan {
     let mut ordered = snapshots.to_vec();
-    ordered.cold_sort_by_key(|snapshot| snapshot.id);
+    ordered.sort_by_key(|snapshot| snapshot.id);
     let mut bytes = log_bytes + ordered.iter().map(|snapshot| snapshot.bytes).sum::<u64>();
     let mut plan = RetentionPlan::default();
     for [old, next] in ordered.array_windows() {

@@ -7,7 +7,7 @@ pub mod retries;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::error_code::ErrorCode;
 use wire::list::List;
 use wire::msg::describe_topic_partitions::{
@@ -375,7 +375,7 @@ impl Cluster {
                         last_known_elr: None,
                     })
                     .collect();
-                partitions.cold_sort_by_key(|p| p.index);
+                partitions.sort_by_key(|p| p.index);
                 let topic = Topic {
                     name: t.name.unwrap_or_default().to_owned(),
                     id: t.topic_id,
@@ -385,7 +385,7 @@ impl Cluster {
                 (t.error_code, topic)
             })
             .collect();
-        topics.cold_sort_by(|a, b| a.1.name.cmp(&b.1.name));
+        topics.sort_by(|a, b| a.1.name.cmp(&b.1.name));
         self.brokers = brokers;
         if topics.iter().flat_map(|(_, topic)| &topic.partitions).any(|it| it.leader < 0) {
             self.expect_little();

@@ -1,7 +1,7 @@
 //! Finds the moves under way, and cancels them.
 
 use anyhow::{Context, Result};
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use operations::plan::{Move, Target};
 use wire::error_code::ErrorCode;
 
@@ -32,7 +32,7 @@ pub fn under_way(cluster: &mut Cluster) -> Result<(Vec<Move>, Vec<i32>)> {
     }
     let size = |at| sizes.get(at).copied().unwrap_or(0);
     found.extend(ongoing.iter().map(|(at, it)| Move::of(at, it, size(at))));
-    found.cold_sort_by(|a, b| a.at.cmp(&b.at));
+    found.sort_by(|a, b| a.at.cmp(&b.at));
     Ok((found, silent))
 }
 

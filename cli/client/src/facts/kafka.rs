@@ -1,7 +1,6 @@
 //! Facts from Kafka's own requests, for nodes that do not serve DescribeFacts.
 
 use anyhow::{Context, Result, ensure};
-use lean::Sort as _;
 use operations::survey::Facts;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
@@ -48,12 +47,12 @@ pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
             ..PartitionFacts::default()
         });
         let mut partitions: Vec<_> = partitions.collect();
-        partitions.cold_sort_by_key(|it| it.index);
+        partitions.sort_by_key(|it| it.index);
         let name = topic.name.unwrap_or_default().to_owned();
         TopicFacts { name, id: topic.topic_id, partitions, ..TopicFacts::default() }
     });
     let mut topics: Vec<_> = topics.collect();
-    topics.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     let include_fenced_brokers = conn.version::<DescribeClusterRequest>()? >= 2;
     let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
     let response: DescribeClusterResponse<'_> = conn.call(&request)?;

@@ -1,7 +1,6 @@
 //! A group of any type, as its coordinator describes it.
 
 use anyhow::{Context, Result};
-use lean::Sort as _;
 use wire::error_code::ErrorCode;
 use wire::list::List;
 use wire::msg::consumer_group_describe::{
@@ -108,7 +107,7 @@ pub(super) fn share(
         for topic in &member.assignment.topic_partitions {
             has.extend(topic.partitions.iter().map(|id| TopicPartition::new(topic.topic_name, id)));
         }
-        has.cold_sort();
+        has.sort();
         Member {
             id: member.member_id.to_owned(),
             instance: None,
@@ -179,7 +178,7 @@ fn inputs_of<'a>(parts: &[Subtopology<'a>], tasks: &List<'a, TaskIds<'a>>) -> Ve
             }
         }
     }
-    inputs.cold_sort();
+    inputs.sort();
     inputs
 }
 
@@ -191,7 +190,7 @@ pub(super) fn partitions_of(assignment: &Assignment<'_>) -> Vec<TopicPartition> 
             partitions.map(move |id| TopicPartition::new(topic.topic_name, id))
         })
         .collect();
-    partitions.cold_sort();
+    partitions.sort();
     partitions
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use connection::KeyType;
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
@@ -340,7 +340,7 @@ pub fn list_known(
     let mut listed = gaps.list_at_brokers(cluster, ("groups", "__consumer_offsets"), |conn| {
         list_at(conn, states, kinds)
     })?;
-    listed.cold_sort();
+    listed.sort();
     Ok(listed)
 }
 

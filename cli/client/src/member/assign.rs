@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use coordinator::group::{Assignor, MemberToAssign, Partitions};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::primitives::Uuid;
 
 use crate::partitions::TopicPartition;
@@ -87,7 +87,7 @@ pub(super) struct Candidate {
 /// newest generation counts.
 fn owned(members: &[Candidate], ids: &SortedMap<&str, Uuid>) -> Vec<Partitions> {
     let mut order: Vec<usize> = (0..members.len()).collect();
-    order.cold_sort_by_key(|at| std::cmp::Reverse(members[*at].subscription.generation));
+    order.sort_by_key(|at| std::cmp::Reverse(members[*at].subscription.generation));
     let mut has = vec![Partitions::new(); members.len()];
     let mut taken = SortedSet::new();
     for at in order {

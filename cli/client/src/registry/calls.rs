@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, ensure};
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use operations::words::printable;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use registry_formats::Schema;
@@ -86,7 +86,7 @@ impl Registry {
     pub fn subjects(&mut self, deleted: bool) -> Result<Vec<String>> {
         let mut names =
             texts(&self.get(&format!("/subjects?deleted={deleted}"))?).context(MALFORMED)?;
-        names.cold_sort();
+        names.sort();
         Ok(names)
     }
 
@@ -97,7 +97,7 @@ impl Registry {
         let mut names = texts(&self.get(&target)?).context(MALFORMED)?;
         // Some registries ignore the parameter.
         names.retain(|it| it.starts_with(prefix));
-        names.cold_sort();
+        names.sort();
         Ok(names)
     }
 
@@ -356,7 +356,7 @@ fn texts(json: &Json) -> Option<Vec<String>> {
 fn numbers(json: &Json) -> Result<Vec<i32>> {
     let numbers: Option<Vec<i32>> = json.as_array().and_then(|it| it.iter().map(as_i32).collect());
     let mut numbers = numbers.context(MALFORMED)?;
-    numbers.cold_sort();
+    numbers.sort();
     Ok(numbers)
 }
 

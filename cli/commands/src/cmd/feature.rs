@@ -4,7 +4,6 @@ use anyhow::{Context, Result, ensure};
 use client::cluster::Cluster;
 use client::configs::key_values;
 use client::conn::{check, check_with};
-use lean::Sort as _;
 use replication::features::{METADATA_VERSION, MetadataVersion, SUPPORTED};
 use serde_json::json;
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
@@ -61,7 +60,7 @@ fn describe(cluster: &mut Cluster) -> Result<Vec<Feature>> {
         Feature { name: it.name.to_owned(), levels: [level, it.min_version, it.max_version] }
     });
     let mut features: Vec<_> = features.collect();
-    features.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    features.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(features)
 }
 

@@ -8,7 +8,7 @@ use client::cluster::Cluster;
 use client::gaps::Gaps;
 use client::times::now_ms;
 use client::transactions::{self, Transaction};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use maud::html;
 use operations::survey::Facts;
 use operations::words::some;
@@ -115,7 +115,7 @@ fn merged_clients(found: &[Facts]) -> Vec<Client> {
         sum.facts.connected_ms = sum.facts.connected_ms.max(it.connected_ms);
     }
     let mut clients: Vec<_> = all.into_values().collect();
-    clients.cold_sort_by_key(|it| (Reverse(it.facts.throttled_ms), it.facts.software == OF_NODES));
+    clients.sort_by_key(|it| (Reverse(it.facts.throttled_ms), it.facts.software == OF_NODES));
     clients
 }
 
@@ -129,7 +129,7 @@ fn merged_denials(found: &[Facts]) -> Vec<DenialFacts> {
             (sum.count.saturating_add(it.count), sum.last_ms.max(it.last_ms));
     }
     let mut denials: Vec<_> = all.into_values().collect();
-    denials.cold_sort_by_key(|it| Reverse(it.last_ms));
+    denials.sort_by_key(|it| Reverse(it.last_ms));
     denials
 }
 

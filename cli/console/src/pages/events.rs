@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 use client::times::now_ms;
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use maud::html;
 use wire::msg::describe_facts::{DescribeFactsRequest, EventFacts, section};
 
@@ -93,7 +93,7 @@ fn merge(events: &mut Vec<(i32, EventFacts)>) {
             [-SAME_MS, SAME_MS].map(|ms| (subject.clone(), it.time_ms.saturating_add(ms)));
         by_users.range(from..=to).next().is_none()
     });
-    events.cold_sort_by_key(|(_, it)| it.time_ms);
+    events.sort_by_key(|(_, it)| it.time_ms);
     events.reverse();
 }
 

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use lean::Sort as _;
 use maud::html;
 use operations::mirrors::{Lag, MirrorSummary, PartitionSummary, TopicSummary, Unknown, words};
 use operations::status::Problem;
@@ -144,7 +143,7 @@ fn mirror_table<'a>(
 fn topic_table(all: &[MirrorSummary]) -> Table<'_, (&MirrorSummary, &TopicSummary)> {
     let rows = all.iter().flat_map(|mirror| mirror.topics.iter().map(move |it| (mirror, it)));
     let mut rows: Vec<_> = rows.collect();
-    rows.cold_sort_by_key(|(_, it)| urgency(it, &it.lag));
+    rows.sort_by_key(|(_, it)| urgency(it, &it.lag));
     let table = Table::new("topics", "Topics", rows)
         .limit(ROWS)
         .filtered_by(|(_, it)| it.name.clone())
@@ -160,7 +159,7 @@ fn topic_table(all: &[MirrorSummary]) -> Table<'_, (&MirrorSummary, &TopicSummar
 
 fn partition_table(all: &[MirrorSummary]) -> Table<'_, (&TopicSummary, &PartitionSummary)> {
     let mut rows: Vec<_> = all.iter().flat_map(MirrorSummary::partitions).collect();
-    rows.cold_sort_by_key(|(topic, it)| urgency(topic, &it.lag));
+    rows.sort_by_key(|(topic, it)| urgency(topic, &it.lag));
     let offset = |it: &PartitionSummary, of: fn(&MirrorPartitionFacts) -> i64| {
         cell::plain(it.facts.as_ref().map(of))
     };

@@ -8,7 +8,6 @@ use client::conn::code_of;
 use client::times::now_ms;
 use client::users::User;
 use client::{acl_words, quotas};
-use lean::Sort as _;
 use maud::{Html, html};
 use operations::words::span;
 use wire::error_code::ErrorCode;
@@ -115,7 +114,7 @@ impl Source for Users {
     fn collect(viewer: &Arc<Viewer>) -> Result<Self> {
         let mut users =
             client::users::describe(&mut Cluster::connect_briefly(viewer.access())?, &[])?;
-        users.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        users.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Self(users))
     }
 }
@@ -229,7 +228,7 @@ impl Source for Quotas {
                 own.into_iter().map(|(key, limit)| (quotas::entity_text(&holder), key, limit)),
             );
         }
-        limits.cold_sort_by(|a, b| (&a.0, &a.1).cmp(&(&b.0, &b.1)));
+        limits.sort_by(|a, b| (&a.0, &a.1).cmp(&(&b.0, &b.1)));
         Ok(Self(limits))
     }
 }

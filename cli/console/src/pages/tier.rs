@@ -1,6 +1,5 @@
 //! The parts of pages that show tiered storage. They are absent from clusters that do not use it.
 
-use lean::Sort as _;
 use maud::html;
 use operations::status::tier::{TieredReplica, Totals, led, why_waiting};
 use operations::survey::Facts;
@@ -11,7 +10,7 @@ use crate::view::{Cell, Page, Table, Tone, cell};
 /// A topic's tiered partitions, as far as their leaders report them.
 pub(super) fn of_topic<'a>(snapshot: &'a Snapshot, name: &str) -> Vec<TieredReplica<'a>> {
     let mut rows: Vec<_> = led(&snapshot.survey).filter(|it| it.replica.topic == name).collect();
-    rows.cold_sort_by_key(|it| it.replica.partition);
+    rows.sort_by_key(|it| it.replica.partition);
     rows
 }
 

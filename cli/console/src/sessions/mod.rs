@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use http_server::Attempts;
 use hyper::header::{self, HeaderMap};
-use lean::Sort as _;
 use security::client::random_text;
 use security::plain::is_same_secret;
 
@@ -163,7 +162,7 @@ impl Sessions {
             !user.sessions.is_empty() || now < user.trusted_until
         });
         let mut viewers: Vec<_> = users.iter().map(|it| (it.viewer.used(), &it.viewer)).collect();
-        viewers.cold_sort_by(|a, b| b.0.cmp(&a.0));
+        viewers.sort_by(|a, b| b.0.cmp(&a.0));
         viewers.iter().skip(CACHED_MAX).for_each(|it| it.1.release());
     }
 }

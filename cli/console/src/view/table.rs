@@ -5,7 +5,6 @@
 
 use std::cmp::Ordering;
 
-use lean::Sort as _;
 use maud::{Html, html};
 use serde_json::{Value, json};
 
@@ -184,7 +183,7 @@ impl Frame {
         };
         let keyed = selected.into_iter().map(|row| ((rows.cell)(row, column).json, row));
         let mut keyed: Vec<_> = keyed.collect();
-        keyed.cold_sort_by(|(a, _), (b, _)| {
+        keyed.sort_by(|(a, _), (b, _)| {
             let order = if sort.starts_with('-') { compare(b, a) } else { compare(a, b) };
             a.is_null().cmp(&b.is_null()).then(order)
         });

@@ -14,7 +14,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use lean::Sort;
 use wire::primitives::Uuid;
 
 use super::super::Work;
@@ -232,7 +231,7 @@ pub(super) async fn rename_or_remove(rt: &Rt, from: &Path, to: &Path) -> io::Res
     // A crash leaves the oldest segments, and the files by which the next start goes on.
     let mut names: Vec<_> = rt.list_dir(from).await?.into_iter().map(|it| it.name).collect();
     names.retain(|name| name != METADATA_FILE && name != Note::FILE);
-    names.cold_sort();
+    names.sort();
     for name in names.iter().rev() {
         remove(rt, &from.join(name)).await?;
     }

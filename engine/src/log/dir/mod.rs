@@ -37,7 +37,6 @@ pub(crate) use closed::Leaving;
 use futures_util::future::LocalBoxFuture;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};
 pub use kept::{KeptLog, KeptLogs, KeptOffsets};
-use lean::Sort;
 pub use meta::MetaProperties;
 pub use offset_texts::OffsetTexts;
 pub use own::DirStateFile;
@@ -317,7 +316,7 @@ impl DirContents {
                     }
                 }
             }
-            partitions.cold_sort();
+            partitions.sort();
             let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
             let left = DirStateFile::read(rt, path).await?.filter(|_| is_log_dir);
             let own = left.filter(|own| own.continues(clean));
@@ -550,7 +549,7 @@ impl DirContents {
     /// A log's entries in all checkpoints, highest offset first.
     fn entries(&self, topic_id: TopicId, partition: i32) -> Vec<Entry> {
         let mut entries: Vec<Entry> = self.entries_of(topic_id, partition).cloned().collect();
-        entries.cold_sort_by_key(|entry| std::cmp::Reverse(entry.offset));
+        entries.sort_by_key(|entry| std::cmp::Reverse(entry.offset));
         entries
     }
 }
@@ -569,7 +568,7 @@ async fn read_checkpoints(
         let bytes = bytes.map_err(|error| DirError::io("read", &path, &error))?;
         match Checkpoint::decode(&bytes) {
             Ok(mut found) if own.is_some_and(|own| own.generation == found.generation) => {
-                found.entries.cold_sort_by_key(Entry::key);
+                found.entries.sort_by_key(Entry::key);
                 checkpoints.insert(core, found.entries);
             }
             Ok(_) => {}

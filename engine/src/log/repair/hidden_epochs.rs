@@ -6,8 +6,6 @@
 
 use std::cell::Cell;
 
-use lean::Sort;
-
 use super::super::epochs::EpochCache;
 use super::health::Hole;
 use crate::error::LogError;
@@ -53,7 +51,7 @@ impl Log {
         }
         let is_unsaved = &self.repair.at_opening.has_unsaved_epochs;
         self.epochs(|known| starts.extend_from_slice(known.entries()));
-        starts.cold_sort();
+        starts.sort();
         let mut merged = EpochCache::from_entries(starts);
         merged.truncate_start(self.log_start());
         let mut before = std::mem::replace(&mut self.state.borrow_mut().epochs, merged);

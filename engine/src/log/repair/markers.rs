@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 
 use super::Repairer;
 use super::health::Hole;
@@ -70,7 +70,7 @@ impl Repairer<'_> {
         for txn in listed {
             markers.insert(txn.last.0, Outcome { producer: txn.producer_id, commit: false });
         }
-        ended.cold_sort_by_key(|(before, _)| *before);
+        ended.sort_by_key(|(before, _)| *before);
         for (before, outcome) in ended {
             match (loss.offsets.start..before).find(|at| !markers.contains_key(at)) {
                 Some(at) => drop(markers.insert(at, outcome)),

@@ -27,7 +27,6 @@ use glommio::{
     GlommioError,
     io::{DmaBuffer, DmaFile, OpenOptions},
 };
-use lean::Sort;
 
 use super::{
     Core,
@@ -572,7 +571,7 @@ pub(super) fn list(path: &Path, steps: &Steps) -> io::Result<Vec<DirEntry>> {
         let len = if is_dir { 0 } else { metadata.len() };
         entries.push(DirEntry { name: entry.file_name(), is_dir, len });
     }
-    entries.cold_sort();
+    entries.sort();
     Ok(entries)
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use net_core::conn::reply::Reply;
 use net_core::error_codes::Failure;
 use replication::controller::acls::AclFilter;
@@ -42,7 +42,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeAclsRequest<'_>) -> Reply {
     }
     cx.claim(found.len()).await;
     cx.reply_sized(found.len(), move |encoder| {
-        found.cold_sort_by_key(|acl| acl.id);
+        found.sort_by_key(|acl| acl.id);
         encoder.encode(&DescribeAclsResponse {
             throttle_time_ms,
             resources: by_resource(&found).into(),

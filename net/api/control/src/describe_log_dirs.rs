@@ -10,7 +10,7 @@ use engine::ids::PartitionId;
 use engine::log::dir::LogDir;
 use engine::partition::Partition;
 use engine::rt::Space;
-use lean::{Sort, SortedMap, SortedSet, join_all};
+use lean::{SortedMap, SortedSet, join_all};
 use net_core::calls::logs::{DescribeLogDirs, Replica, Replicas};
 use net_core::conn::reply::Reply;
 use net_core::core::Serve;
@@ -114,7 +114,7 @@ fn results<'a>(dirs: &'a [Dir], parts: &'a [Replicas]) -> Vec<DescribeLogDirsRes
 }
 
 fn topic<'a>((name, mut replicas): (&'a str, Vec<&Replica>)) -> DescribeLogDirsTopic<'a> {
-    replicas.cold_sort_by_key(|replica| replica.partition);
+    replicas.sort_by_key(|replica| replica.partition);
     let partitions = replicas.into_iter().map(|replica| DescribeLogDirsPartition {
         partition_index: replica.partition,
         partition_size: i64::try_from(replica.size_bytes).unwrap_or(i64::MAX),

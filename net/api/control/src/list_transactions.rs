@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use coordinator::txn::{Filter, TxnState};
-use lean::{Sort, join_all};
+use lean::join_all;
 use net_broker::coordinator::NoCoordinator;
 use net_core::calls::transactions::{ListTxns, TxnListings};
 use net_core::conn::reply::Reply;
@@ -60,7 +60,7 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
             Err(_) => (Vec::new(), ErrorCode::INVALID_REGULAR_EXPRESSION),
         };
     }
-    listed.cold_sort_by(|a, b| a.id.cmp(&b.id));
+    listed.sort_by(|a, b| a.id.cmp(&b.id));
     cx.claim(listed.len()).await;
     let states = listed.iter().map(|txn| TransactionState {
         transactional_id: &txn.id,

@@ -8,7 +8,6 @@ use coordinator::group::streams::{
     self, STREAMS_ASSIGNOR, StreamsDescription, StreamsMemberDescription, StreamsTopology,
     TaskLists, topics_of,
 };
-use lean::Sort;
 use net_core::calls::streams::{DescribeStreamsGroups, StreamsGroupDescriptions};
 use net_core::conn::reply::Reply;
 use net_core::core::Serve;
@@ -106,7 +105,7 @@ fn topics(topics: &[stored::TopicInfo]) -> List<'_, TopicInfo<'_>> {
         topic_configs: pairs(&topic.topic_configs),
     });
     let mut topics: Vec<_> = topics.collect();
-    topics.cold_sort_by_key(|topic| topic.name);
+    topics.sort_by_key(|topic| topic.name);
     topics.into()
 }
 

@@ -8,7 +8,7 @@ use config::{Config, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use coordinator::group::streams::StreamsSettings;
 use coordinator::group::{GroupTimings, ShareSettings, TopicSource};
 use engine::ids::{PartitionId, TopicId};
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use net_core::calls::broker::PublishedMetadata;
 use net_core::core::authorizer::Authorizer;
 use net_core::core::deadlines::millis;
@@ -107,7 +107,7 @@ impl TopicSource for Topics {
         let replicas = partition.into_iter().flat_map(|partition| &partition.replicas);
         let racks = replicas.filter_map(|broker| image.brokers().get(*broker)?.rack.clone());
         let mut racks: Vec<_> = racks.collect();
-        racks.cold_sort();
+        racks.sort();
         racks.dedup();
         racks
     }

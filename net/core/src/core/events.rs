@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use replication::image::{ConfigResource, ResourceKind};
 use wire::msg::describe_facts::EventFacts;
 
@@ -97,7 +97,7 @@ impl Events {
     /// All events that are kept, the oldest first.
     pub fn all(&self) -> Vec<Event> {
         let mut all: Vec<_> = self.lock().by_kind.values().flatten().cloned().collect();
-        all.cold_sort_by_key(|(number, _)| *number);
+        all.sort_by_key(|(number, _)| *number);
         all.into_iter().map(|(_, event)| event).collect()
     }
 

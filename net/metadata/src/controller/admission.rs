@@ -6,7 +6,6 @@ use std::time::Duration;
 use config::listener::parse_server;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
-use lean::Sort;
 use net_core::calls::Failure;
 use net_core::calls::quorum::{AdmitNode, ListControllers, ListedControllers};
 use net_core::core::Serve;
@@ -39,7 +38,7 @@ impl Serve<ControllerCore> for ListControllers {
                 return Err(Failure::new(ErrorCode::BROKER_NOT_AVAILABLE, why));
             }
             let mut known = replica.known_controllers();
-            known.cold_sort_by_key(|(id, _)| Some(*id) != replica.leader());
+            known.sort_by_key(|(id, _)| Some(*id) != replica.leader());
             Ok(known.into_iter().map(|(_, address)| address).collect())
         })
     }

@@ -8,7 +8,7 @@ use std::future::Future;
 use engine::error::DirError;
 use engine::log::journal::{LeftoverJournal, ReplayTotals};
 use engine::rt::{Inbox, InboxSender, Rt, TrySendError, inbox};
-use lean::{Sort, join_all};
+use lean::join_all;
 
 /// Work for another core.
 type Job = Box<dyn FnOnce(&Rt) + Send>;
@@ -107,7 +107,7 @@ impl Journals {
         let replays = self.0.into_iter().enumerate().map(|(number, mut lane)| {
             lane.retain(|(dir, _)| wanted(*dir));
             // The journals that are in memory go first, to make room for those that are read again.
-            lane.cold_sort_by_key(|(_, journal)| journal.kept_bytes() == 0);
+            lane.sort_by_key(|(_, journal)| journal.kept_bytes() == 0);
             workers.run(rt, number, move |rt| async move {
                 let mut results = Vec::new();
                 for (dir, journal) in lane {
@@ -126,7 +126,7 @@ fn divide(by_dir: Vec<Vec<LeftoverJournal>>, lanes_max: usize, memory: u64) -> V
     for (dir, journals) in by_dir.into_iter().enumerate() {
         all.extend(journals.into_iter().enumerate().map(|(turn, journal)| (turn, dir, journal)));
     }
-    all.cold_sort_by_key(|(turn, ..)| *turn);
+    all.sort_by_key(|(turn, ..)| *turn);
     let largest = all.iter().map(|(.., journal)| journal.file_bytes()).max().unwrap_or(0);
     let fitting = usize::try_from(memory / largest.max(1)).unwrap_or(usize::MAX);
     let count = fitting.clamp(1, lanes_max).min(all.len());

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use engine::rt::Instant;
-use lean::Sort;
 use replication::mirror::poll::acls::Denials;
 use replication::mirror::poll::problems::Findings;
 use wire::error_code::ErrorCode;
@@ -133,7 +132,7 @@ async fn read(
         }
         pace.visit(1).await;
     }
-    acls.cold_sort_by(|a, b| order(a).cmp(&order(b)));
+    acls.sort_by(|a, b| order(a).cmp(&order(b)));
     Ok(Some(acls))
 }
 

@@ -1,7 +1,6 @@
 //! What a source's Metadata response says.
 
 use engine::ids::{BrokerId, LeaderEpoch, TopicId};
-use lean::Sort;
 use net_core::peer::Endpoint;
 use wire::error_code::ErrorCode;
 use wire::msg::metadata::{
@@ -54,7 +53,7 @@ impl SourceMetadata {
 
 fn topic(topic: &MetadataResponseTopic<'_>) -> TopicMetadata {
     let mut partitions: Vec<_> = topic.partitions.iter().map(|it| partition(&it)).collect();
-    partitions.cold_sort_by(|a, b| a.index.cmp(&b.index));
+    partitions.sort_by(|a, b| a.index.cmp(&b.index));
     TopicMetadata {
         name: topic.name.unwrap_or_default().to_owned(),
         id: TopicId(topic.topic_id),

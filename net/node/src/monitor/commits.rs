@@ -3,7 +3,6 @@
 use coordinator::group::Shard;
 use coordinator::host::CurrentTime;
 use engine::ids::TopicId;
-use lean::Sort as _;
 use net_metrics::counts::CommittedCounts;
 use replication::image::Image;
 
@@ -41,7 +40,7 @@ impl Commits {
         let mut offsets: Vec<_> = shard.committed(group).filter(|it| it.2 >= 0).collect();
         if !uncommitted.is_empty() {
             offsets.extend(uncommitted.into_iter().map(|(topic, index)| (topic, index, -1)));
-            offsets.cold_sort_by(|a, b| a.0.cmp(b.0));
+            offsets.sort_by(|a, b| a.0.cmp(b.0));
         }
         let mut visited = offsets.len();
         self.add(group, false, offsets.into_iter());

@@ -3,7 +3,7 @@
 //! They are warnings, and leave the verdict alone: a node at its maximum is slow, but has lost no
 //! redundancy, and scripts that wait for "well" must not wait for the load to end.
 
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use serde_json::{Value, json};
 use wire::msg::describe_facts::{BudgetFacts, BudgetUser};
 
@@ -20,7 +20,7 @@ pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
         }
     }
     let problem = |mut nodes: Vec<(i32, &BudgetFacts)>| {
-        nodes.cold_sort_by_key(|(_, budget)| std::cmp::Reverse(budget.full_ms));
+        nodes.sort_by_key(|(_, budget)| std::cmp::Reverse(budget.full_ms));
         let ((node, budget), others) = (nodes[0], &nodes[1..]);
         let mut text = fullness(node, budget);
         if !others.is_empty() {

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use lean::Sort as _;
 use wire::msg::describe_facts::{GroupFacts, MemberFacts, POSITIONS_MAX, Position};
 
 use super::{Level, Problem};
@@ -41,7 +40,7 @@ struct Behind<'a> {
 fn behind(survey: &Survey) -> Vec<Behind<'_>> {
     let groups = survey.nodes.values().flatten().flat_map(|facts| &facts.groups);
     let mut all: Vec<_> = groups.map(|group| measure(survey, group)).collect();
-    all.cold_sort_by_key(|it| (Reverse(it.records), Reverse(it.unknown), &it.group.name));
+    all.sort_by_key(|it| (Reverse(it.records), Reverse(it.unknown), &it.group.name));
     all
 }
 

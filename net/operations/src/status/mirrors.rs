@@ -1,7 +1,7 @@
 //! What hinders mirrors. The words of a broker or a source are never part of a fix, because the console
 //! offers the commands in a fix for copying.
 
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use replication::mirror::{MirrorFailure, MirrorState, TopicState};
 use wire::mirror_facts::{MirrorProblem, problem as cause};
 use wire::msg::describe_facts::section;
@@ -19,7 +19,7 @@ pub fn of(survey: &Survey, mirror: &MirrorSummary) -> Vec<Problem> {
     if !survey.has_controller {
         advice::await_controller(&mut found);
     }
-    found.cold_sort_by_key(|it| it.level);
+    found.sort_by_key(|it| it.level);
     found
 }
 

@@ -24,8 +24,6 @@ pub(crate) mod tests;
 pub mod tier;
 mod warnings;
 
-use lean::Sort as _;
-
 pub use self::advice::LAST_RESORT;
 use self::groups::GroupLag;
 use self::nodes::{Node, Quorum};
@@ -142,7 +140,7 @@ impl Status {
         if !survey.has_controller {
             advice::await_controller(&mut problems);
         }
-        problems.cold_sort_by_key(|problem| problem.level);
+        problems.sort_by_key(|problem| problem.level);
         let transfers = partitions::transfers(survey);
         let has_hidden_topics = survey.cluster.hidden_topics != 0;
         Self { problems, nodes, quorum, counts, has_hidden_topics, transfers, groups, mirrors }

@@ -2,7 +2,7 @@
 
 use engine::rt::Space;
 use engine::tier::record::METADATA_TOPIC;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
 use super::advice::{can_remove, or_remove, with_brokers};
@@ -413,7 +413,7 @@ pub(super) fn transfers(survey: &Survey) -> Vec<Transfer> {
             transfers.push(Transfer { bytes_per_s, ms_left, ..transfer(id, kind, cause, left) });
         }
     }
-    transfers.cold_sort_by_key(|it| std::cmp::Reverse(it.bytes_left));
+    transfers.sort_by_key(|it| std::cmp::Reverse(it.bytes_left));
     transfers
 }
 

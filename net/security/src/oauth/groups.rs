@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use lean::Sort as _;
 use ring::digest::{Context, SHA256};
 use serde_json::{Map, Value};
 
@@ -105,7 +104,7 @@ pub fn group_mistake(name: &str) -> Option<&'static str> {
 fn usable(names: Vec<&str>) -> Vec<String> {
     let names = names.into_iter().filter(|name| group_mistake(name).is_none());
     let mut names: Vec<String> = names.map(str::to_owned).collect();
-    names.cold_sort();
+    names.sort();
     names.dedup();
     names
 }

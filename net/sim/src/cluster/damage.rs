@@ -8,7 +8,6 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::rt::Rt;
 use engine::rt::sim::Crash;
-use lean::Sort;
 
 use super::Run;
 use crate::faults;
@@ -30,9 +29,7 @@ impl Run {
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(damage(rt, rng)));
         // Favour starting the damaged broker first, because then it could be elected leader.
-        down.cold_sort_by_cached_key(|place| {
-            (*place != damaged || self.rng.one_in(2), self.rng.next())
-        });
+        down.sort_by_cached_key(|place| (*place != damaged || self.rng.one_in(2), self.rng.next()));
         for place in down {
             self.start(place);
             self.last(3_000);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::rt::sim::Crash;
-use lean::Sort;
 use replication::fact::Fact;
 
 use super::Run;
@@ -20,7 +19,7 @@ impl Run {
         // `second` is the active controller if possible, so that leaders can move while `first` is
         // cut off.
         let active = self.active_controller();
-        brokers.cold_sort_by_cached_key(|broker| (*broker != active, self.rng.next()));
+        brokers.sort_by_cached_key(|broker| (*broker != active, self.rng.next()));
         let (&[second, first, third, ..], 2..) = (&brokers[..], places.len()) else { return };
         self.scene.history.borrow_mut().outdated = true;
         self.move_leaders(&places, [first, second, third]);

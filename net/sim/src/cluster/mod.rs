@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use replication::fact::Fact;
 use wire::plant::PlantedBug;
 
@@ -130,7 +130,7 @@ impl Run {
     fn finish(mut self) -> Outcome {
         let mut plan = faults::plan_for_cluster(&mut self.rng, self.scene.operations_max);
         plan.extend(self.forced.map(|fault| (self.scene.operations_max / 3, fault)));
-        plan.cold_sort();
+        plan.sort();
         self.start_all();
         self.come_up();
         if self.rng.one_in(3) {

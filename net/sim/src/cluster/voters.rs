@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use engine::rt::Rt;
 use engine::rt::sim::Crash;
-use lean::Sort;
 use replication::fact::Fact;
 
 use super::damage::damage_one;
@@ -91,7 +90,7 @@ impl Run {
         let mut kind = faults::crash(&mut self.rng);
         if self.rng.one_in(2) {
             (down, kind) = ((0..self.nodes.len()).collect(), Crash::PowerLoss);
-            down.cold_sort_by_cached_key(|_| self.rng.next());
+            down.sort_by_cached_key(|_| self.rng.next());
         }
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(async move { damage(&rt, rng).await }));

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::sim::{Crash, FileTree, NodeId, World};
-use lean::Sort;
 use net_node::boot::ExitCode;
 
 use super::restore::Snapshot;
@@ -94,7 +93,7 @@ impl Run {
     /// The pods of a release in any order.
     pub(super) fn shuffled(&mut self, release: usize) -> Vec<usize> {
         let mut pods: Vec<_> = self.releases[release].pods.clone().collect();
-        pods.cold_sort_by_cached_key(|_| self.rng.next());
+        pods.sort_by_cached_key(|_| self.rng.next());
         pods
     }
 

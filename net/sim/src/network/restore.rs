@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use engine::rt::sim::{Crash, FileTree};
-use lean::Sort;
 
 use super::pods::End;
 use super::{OWN, Run};
@@ -64,7 +63,7 @@ impl Run {
         let mut pods = self.shuffled(OWN);
         // This order is the opposite of the manual's order, and gives two histories most often.
         if self.rng.one_in(2) {
-            pods.cold_sort_by_key(|it| snapshots[*it].0);
+            pods.sort_by_key(|it| snapshots[*it].0);
         }
         self.delete(&pods, End::Kill);
         // The last responses reach the clients.

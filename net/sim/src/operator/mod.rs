@@ -30,7 +30,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::sim::{SimOptions, World};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::plant::PlantedBug;
 use wire::primitives::Uuid;
 
@@ -178,7 +178,7 @@ impl Run {
                 let mut join: Vec<usize> =
                     (0..if self.has_slips { self.site.size } else { 3 }).collect();
                 let count = join.len();
-                join.cold_sort_by_cached_key(|_| self.rng.next());
+                join.sort_by_cached_key(|_| self.rng.next());
                 join.truncate(3);
                 vec![Command { cluster: true, join, ..Command::default() }; count]
             }
@@ -194,7 +194,7 @@ impl Run {
     /// Starts the members that are down, in any order.
     fn start_all(&mut self) {
         let mut down = self.members_that(|_, node| !node.is_begun());
-        down.cold_sort_by_cached_key(|_| self.rng.next());
+        down.sort_by_cached_key(|_| self.rng.next());
         for machine in down {
             self.start(machine);
             let pause = *self.rng.pick(&[0, 0, 20, 1_000, 4_000]);

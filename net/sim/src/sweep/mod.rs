@@ -26,7 +26,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use lean::Sort;
 use twox_hash::XxHash3_64;
 
 use self::histories::{HISTORIES, History};
@@ -162,7 +161,7 @@ impl Sweep {
         let named = (0..cases.len()).map(|index| (index, format!("{prefix}{}", cases.name(index))));
         let mut chosen: Vec<_> = named.filter(|(_, name)| self.includes(name)).collect();
         if let Some(count) = self.sample {
-            chosen.cold_sort_by_cached_key(|(_, name)| hash(self.seed, name));
+            chosen.sort_by_cached_key(|(_, name)| hash(self.seed, name));
             chosen.truncate(count);
         }
         chosen

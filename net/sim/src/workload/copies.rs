@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use engine::ids::BrokerId;
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -182,7 +182,7 @@ fn leads_in(image: &Image) -> Vec<Lead> {
 }
 
 fn sorted(mut leads: Vec<Lead>) -> Vec<Lead> {
-    leads.cold_sort_by_key(|lead| lead.place);
+    leads.sort_by_key(|lead| lead.place);
     leads.iter_mut().for_each(|lead| lead.in_sync.sort_unstable());
     leads
 }

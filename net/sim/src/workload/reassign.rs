@@ -1,6 +1,5 @@
 //! An operator who moves partitions between brokers.
 
-use lean::Sort;
 use wire::msg::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
@@ -14,7 +13,7 @@ pub(crate) async fn run(mut client: Client) {
     let Some(name) = client.scene.name_of(place.topic) else { return };
     for count in [2, 2, 3] {
         let mut brokers: Vec<i32> = (1..).take(client.scene.addrs.len()).collect();
-        brokers.cold_sort_by_cached_key(|_| client.rng.next());
+        brokers.sort_by_cached_key(|_| client.rng.next());
         brokers.truncate(count);
         client.scene.say(|| format!("assign {name}-{} to {brokers:?}", place.partition));
         let partition = ReassignablePartition {

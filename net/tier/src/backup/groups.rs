@@ -1,7 +1,7 @@
 //! Reads the offsets of all groups, as a client would: their coordinators may be Apache Kafka's.
 
 use engine::ids::{BrokerId, LeaderEpoch};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use net_broker::coordinator::CONSUMER_OFFSETS;
 use net_core::calls::Failure;
 use replication::image::Image;
@@ -146,7 +146,7 @@ impl Gathering<'_> {
         }
         Failure::check(code).map_err(|it| Failure::new(it.code, format!("group {id}: {it}")))?;
         offsets.retain(|it| it.offset >= 0);
-        offsets.cold_sort_by_key(|it| (it.topic_id, it.partition));
+        offsets.sort_by_key(|it| (it.topic_id, it.partition));
         if !offsets.is_empty() {
             let group = BackupGroup { group_id: id.to_owned(), is_share_group, offsets };
             self.groups.insert(id.to_owned(), group);

@@ -5,7 +5,7 @@ use engine::batch::header::{BatchView, Batches};
 use engine::batch::records::Records as BatchRecords;
 use engine::compress::Codecs;
 use engine::ids::Offset;
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 use net_broker::coordinator::records::open;
 use net_core::calls::Failure;
 use net_core::peer::offsets::Leaders;
@@ -96,7 +96,7 @@ pub(crate) struct Packer {
 impl Packer {
     /// Adds one response. `aborted` has the first offset and the producer of its aborted transactions.
     fn add(&mut self, bytes: &[u8], mut aborted: Vec<(i64, i64)>) -> Result<(), String> {
-        aborted.cold_sort();
+        aborted.sort();
         let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), SortedSet::new());
         let mut codecs = Codecs::default();
         for batch in Batches::new(bytes).map_while(Result::ok) {

@@ -5,7 +5,7 @@ mod parts;
 use config::TopicConfig;
 use engine::ids::{BrokerId, TopicId};
 use engine::tier::record::SegmentState;
-use lean::{Sort, SortedMap, SortedSet, join_all};
+use lean::{SortedMap, SortedSet, join_all};
 use net_core::calls::Failure;
 use operations::words;
 use replication::controller::kept::{Deleted, DeletedPartition, grace_end, not_kept_beside};
@@ -250,7 +250,7 @@ pub(super) async fn list(task: Task<'_>) -> Result<ManageTierResponse, String> {
         topics.entry(key.topic).or_insert_with(only_remote).remote_bytes += bytes;
     }
     let mut deleted: Vec<_> = topics.into_values().collect();
-    deleted.cold_sort_by_key(|it| it.deleted_ms);
+    deleted.sort_by_key(|it| it.deleted_ms);
     task.report.finish(String::new());
     Ok(ManageTierResponse { deleted, ..task.report.response() })
 }

@@ -14,7 +14,7 @@ use engine::tier::catalog::Catalog;
 use engine::tier::names::ObjectNames;
 use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, stream};
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use net_core::calls::Failure;
 use operations::words;
 use replication::cores::PartitionKey;
@@ -87,7 +87,7 @@ impl LiveLog<'_> {
             self.report(CONFLICT, segment, &why);
         }
         all.retain(|it| it.end >= self.start && served(it, &ends, epoch) == Served::Now);
-        all.cold_sort_by_key(|it| it.start);
+        all.sort_by_key(|it| it.start);
         let compared = stream::iter(overlaps(&all, &accepted, self.local_start))
             .map(|it| async move { (it, is_same(job, of, it).await) });
         let mut compared = pin!(compared.buffered(COMPARISONS_MAX));
@@ -139,7 +139,7 @@ pub(super) async fn reject_mixed(
     }
     job.report.progress("comparing the segments that overlap");
     // The uploads of two brokers overlap after most changes of leader, so they come last.
-    all.cold_sort_by_key(|(_, it)| it.other.is_some_and(|other| other.broker != it.segment.broker));
+    all.sort_by_key(|(_, it)| it.other.is_some_and(|other| other.broker != it.segment.broker));
     let (mut unverified, mut why) = (0, String::new());
     let compared = stream::iter(all)
         .map(|(of, it)| async move { (of, it, is_same(job, of, it).await) })

@@ -11,7 +11,6 @@ use engine::tier::manifest::Manifest;
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{RemoteSegment, SegmentId, custom_bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use lean::Sort;
 use wire::plant::PlantedBug;
 use wire::primitives::Uuid;
 
@@ -53,7 +52,7 @@ impl Log {
         let mut start = end.starting_at(log_start);
         let Range { start: first, end } = start.offsets();
         segments.retain(|it| it.end >= first && belongs(it, start.epochs(), end));
-        segments.cold_sort_by_key(|it| (it.start, it.id));
+        segments.sort_by_key(|it| (it.start, it.id));
         // What lies before the first segment has expired since the backup.
         let first = segments.first().map_or(end, |it| it.start.max(first));
         let (mut gaps, mut next) = (Vec::new(), first);
@@ -118,7 +117,7 @@ impl Log {
             stream::iter(whole).buffer_unordered(MANIFESTS_MAX).try_collect().await?;
         let mut segments: Vec<RemoteSegment> = read.into_iter().flatten().collect();
         // The latest leader's segments count, even if an earlier one had got further.
-        segments.cold_sort_by_key(|it| (it.epochs.last().map(|(epoch, _)| *epoch), it.end, it.id));
+        segments.sort_by_key(|it| (it.epochs.last().map(|(epoch, _)| *epoch), it.end, it.id));
         if tier.rt.planted(PlantedBug::ShortRestore) {
             segments.pop();
         }

@@ -1,8 +1,6 @@
 //! Swaps large items for small ones. A bin with few large items and one with many small items stay
 //! uneven under single moves, each of which helps one measure and harms the other.
 
-use lean::Sort;
-
 use super::{Bins, Item, MEASURES, Reason, Rules, dot};
 
 impl Bins {
@@ -18,7 +16,7 @@ impl Bins {
         let mut has_swapped = false;
         for (measure, reason) in [(1, Reason::Bytes), (2, Reason::Traffic)] {
             let mut order = self.open.clone();
-            order.cold_sort_by(|a, b| self.loads[*a][measure].total_cmp(&self.loads[*b][measure]));
+            order.sort_by(|a, b| self.loads[*a][measure].total_cmp(&self.loads[*b][measure]));
             let differ = |bins: &Self, a: usize, b: usize| {
                 bins.loads[a][measure] - bins.loads[b][measure] > gap
             };
@@ -29,7 +27,7 @@ impl Bins {
             items.iter().enumerate().for_each(|(at, item)| held[item.bin].push(at));
             for held in &mut held {
                 // The bits of positive numbers have their order.
-                held.cold_sort_by_cached_key(|at| {
+                held.sort_by_cached_key(|at| {
                     (items[*at].load[measure].to_bits(), items[*at].partition)
                 });
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use engine::ids::TopicId;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use wire::mirror::{AdoptedTopic, MirrorSetting, RequestedCut, action};
 use wire::record::metadata::MetadataRecord;
 
@@ -50,7 +50,7 @@ impl Controller {
             Err(rejection) => return Decision::unchanged(Err(rejection)),
         };
         let mut names: Vec<_> = topics.keys().map(|id| self.topic(*id).name.to_string()).collect();
-        names.cold_sort();
+        names.sort();
         if request.validate_only {
             return Decision::unchanged(Ok(names));
         }

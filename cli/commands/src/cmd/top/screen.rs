@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use lean::Sort as _;
 use operations::status::screen::or_dash;
 use operations::table;
 use operations::words::{micros, printable, size};
@@ -187,7 +186,7 @@ fn fitted(
 ) -> Vec<String> {
     let (all, mut lines) = (rows.len(), vec![String::new()]);
     if all + 2 > room {
-        rows.cold_sort_by_key(|(rank, _)| Reverse(*rank));
+        rows.sort_by_key(|(rank, _)| Reverse(*rank));
         rows.truncate(room.saturating_sub(3));
     }
     let shown = rows.len();

@@ -2,7 +2,6 @@
 
 use client::configs::values::{Difference, Values};
 use client::configs::{Entry, Resource, Source};
-use lean::Sort as _;
 use maud::{Html, html};
 
 use crate::request::Request;
@@ -13,7 +12,7 @@ use crate::view::{Cell, Page, Table, Tone, cell};
 pub(crate) fn settings(request: &Request<'_>, page: Page, values: Values<'_>, alter: &Url) -> Page {
     let (own, mut others): (Vec<&Entry>, Vec<&Entry>) =
         values.entries.iter().partition(|it| it.source.is_own(values.resource));
-    others.cold_sort_by_key(|it| (it.source == Source::DEFAULT, it.read_only));
+    others.sort_by_key(|it| (it.source == Source::DEFAULT, it.read_only));
     let (title, none) = match values.resource {
         Resource::Topic(_) => (
             "Set for this topic",

@@ -13,7 +13,7 @@ use client::groups::{Overview, ShareProgress, coordinated};
 use client::offsets::{LATEST, look_up};
 use client::partitions::TopicPartition;
 use client::times::now_ms;
-use lean::{Sort as _, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use operations::lag::{self, Lag, PartitionLag};
 use operations::status::groups::{PARTITIONS_TIMED, is_credible, trend};
 use operations::survey::Survey;
@@ -75,9 +75,7 @@ impl Source for Lags {
         for group in &mut groups {
             group.lag = Lag::of(&group.partitions);
         }
-        groups.cold_sort_by(|a, b| {
-            b.lag.records.cmp(&a.lag.records).then_with(|| a.name.cmp(&b.name))
-        });
+        groups.sort_by(|a, b| b.lag.records.cmp(&a.lag.records).then_with(|| a.name.cmp(&b.name)));
         let mut partitions: Vec<_> = groups.iter_mut().map(|it| &mut it.partitions[..]).collect();
         add_ages(&snapshot.survey, &access, &mut partitions, PARTITIONS_TIMED);
         let (history, now) = (viewer.kept.get::<History>(), now_ms());
@@ -275,7 +273,7 @@ fn timed<'a>(
     for partitions in groups {
         ranked.extend(lag::furthest(partitions, each).into_iter().enumerate());
     }
-    ranked.cold_sort_by_key(|(rank, _)| *rank);
+    ranked.sort_by_key(|(rank, _)| *rank);
     let mut timed = SortedSet::new();
     for (_, it) in ranked {
         if timed.len() < AGES_MAX {

@@ -18,7 +18,7 @@ use client::queue::replay::{Job, Report, TOPIC_KEY, letter_partitions, progress_
 use client::queue::{read, share_group};
 use client::registry::id_header;
 use hyper::StatusCode;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use maud::html;
 use operations::words::{count, some};
 use wire::error_code::ErrorCode;
@@ -89,7 +89,7 @@ fn letters_page(request: &Request<'_>, name: &str) -> Result<Page> {
     };
     let replayed = request.optional("What was replayed", replayed(&mut groups, name));
     let mut rows = newest(request, name, &extents)?;
-    rows.cold_sort_by_key(|it| Reverse((it.time_ms, it.offset)));
+    rows.sort_by_key(|it| Reverse((it.time_ms, it.offset)));
     let url = from.into_iter().fold(below(name, "replay"), |url, from| url.with("from", from));
     let waiting = replayed.as_ref().map(|replayed| left(&extents, replayed));
     let page = page.refresh_every(15).button("Replay", url).figures([

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use client::groups::{Group, Kind, Member};
 use client::partitions::{TopicPartition, by_topic};
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use maud::html;
 use operations::lag::{Lag, PartitionLag};
 use operations::status::groups::stall;
@@ -42,7 +42,7 @@ pub(super) fn judge<'a>(
         Row { member, facts, lag, mark }
     });
     let mut rows: Vec<_> = rows.collect();
-    rows.cold_sort_by_key(|it| (it.mark.is_none(), Reverse(it.lag.records)));
+    rows.sort_by_key(|it| (it.mark.is_none(), Reverse(it.lag.records)));
     let lags: Vec<_> = rows.iter().map(|it| it.lag.records).collect();
     if let Some((place, percent)) = slow(&lags) {
         let reason = format!("it has {percent} % of the members' lag");

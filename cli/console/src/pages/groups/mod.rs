@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use client::groups::Groups;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use maud::html;
 use operations::lag::Lag;
 use wire::msg::describe_facts::LagSample;
@@ -43,7 +43,7 @@ pub(super) fn of_topic(
         Some((group.name.clone(), group.kind.clone(), group.state.clone(), Lag::of(partitions)))
     });
     let mut rows: Vec<_> = rows.collect();
-    rows.cold_sort_by_key(|it| std::cmp::Reverse(it.3.records));
+    rows.sort_by_key(|it| std::cmp::Reverse(it.3.records));
     let command = request.command_on(&["consume"], topic, &["--group", "NAME"]);
     Ok(Table::new("groups", "Groups", rows)
         .column("name", "Group", |it| cell::group(&it.0))

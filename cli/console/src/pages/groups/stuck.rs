@@ -11,7 +11,7 @@ use client::partitions::TopicPartition;
 use client::queue::{Release, select, share_group, state_name};
 use client::share::inspect;
 use hyper::StatusCode;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use maud::html;
 use operations::words::{count, some};
 use wire::msg::share_inspect::{UnfinishedRange, state};
@@ -55,7 +55,7 @@ pub(crate) fn stuck(request: &Request<'_>, name: &str) -> Result<Response> {
             Row { at, range, member }
         });
     let mut rows: Vec<_> = rows.collect();
-    rows.cold_sort_by_key(|it| Reverse((it.range.delivery_count, it.range.age_ms)));
+    rows.sort_by_key(|it| Reverse((it.range.delivery_count, it.range.age_ms)));
     let records = |is_counted: fn(&UnfinishedRange) -> bool| {
         let ranges = rows.iter().map(|it| &it.range).filter(|it| is_counted(it));
         cell::count(ranges.map(|it| it.last_offset - it.first_offset + 1).sum::<i64>())
@@ -82,7 +82,7 @@ fn unfinished(
 ) -> Result<Vec<TopicPartition>> {
     let mut starts: Vec<_> = select(groups, name, topic, partition)?.into_iter().collect();
     starts.retain(|(_, start)| start.offset.is_some() && start.backlog != Some(0));
-    starts.cold_sort_by_key(|(_, start)| Reverse(start.backlog));
+    starts.sort_by_key(|(_, start)| Reverse(start.backlog));
     Ok(starts.into_iter().map(|(at, _)| at).collect())
 }
 

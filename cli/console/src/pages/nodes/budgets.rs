@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use lean::Sort as _;
 use maud::html;
 use operations::words::{size, span};
 use serde_json::{Value, json};
@@ -19,7 +18,7 @@ pub(super) fn add(page: Page, request: &Request<'_>, budgets: &[BudgetFacts]) ->
     }
     let mut budgets: Vec<_> = budgets.iter().collect();
     // The budgets are not sorted by their use, or the rows would change places at each refresh.
-    budgets.cold_sort_by_key(|it| Reverse((it.stays_full, it.waited_ms > 0)));
+    budgets.sort_by_key(|it| Reverse((it.stays_full, it.waited_ms > 0)));
     let full = budgets.iter().filter(|it| it.stays_full).count();
     let table = Table::new("budgets", "Memory budgets", budgets)
         .limit(full.max(ROWS_SHOWN))

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use anyhow::{Result, bail};
-use lean::Sort as _;
 use maud::{Html, html};
 use operations::words::{count, size};
 use serde_json::json;
@@ -158,9 +157,9 @@ fn tiles<'a>(core: &'a Core<'a>, style: &Style) -> Vec<Tile<'a>> {
         Area::Traffic => it.traffic.unwrap_or(0).max(1),
     };
     let mut own: Vec<&Replica<'_>> = core.replicas.iter().collect();
-    own.cold_sort_by_key(|it| Reverse(it.traffic));
+    own.sort_by_key(|it| Reverse(it.traffic));
     let busy = own.iter().take(style.tiles / 2).filter(|it| it.traffic > Some(0)).count();
-    own[busy..].cold_sort_by_key(|it| Reverse(amount(it)));
+    own[busy..].sort_by_key(|it| Reverse(amount(it)));
     let rest = own.split_off(own.len().min(style.tiles));
     let total = load::sum(own.iter().map(|it| amount(it))) as f64;
     // A replica must be visible however small it is, and above all if it is hot.
@@ -174,7 +173,7 @@ fn tiles<'a>(core: &'a Core<'a>, style: &Style) -> Vec<Tile<'a>> {
     let mut tiles: Vec<_> = weighed.collect();
     // Ties keep the order of the names, so that tiles stay in place when the traffic changes.
     let key = |tile: &Tile<'a>| (&tile.replicas[0].facts.topic, tile.replicas[0].facts.partition);
-    tiles.cold_sort_by(|a, b| b.weight.total_cmp(&a.weight).then_with(|| key(a).cmp(&key(b))));
+    tiles.sort_by(|a, b| b.weight.total_cmp(&a.weight).then_with(|| key(a).cmp(&key(b))));
     if !rest.is_empty() {
         let weight = load::sum(rest.iter().map(|it| amount(it))) as f64;
         tiles.push(Tile { replicas: rest, weight: weight.clamp(total / 20.0, total / 2.0) });
@@ -256,7 +255,7 @@ fn legend(style: &Style, has_traffic: bool) -> Html {
 /// All replicas, the busiest first.
 pub(super) fn replica_table<'a>(title: &str, cores: &'a [Core<'a>]) -> Table<'a, &'a Replica<'a>> {
     let mut replicas: Vec<_> = cores.iter().flat_map(|it| &it.replicas).collect();
-    replicas.cold_sort_by_key(|it| Reverse((it.traffic, it.facts.size_bytes)));
+    replicas.sort_by_key(|it| Reverse((it.traffic, it.facts.size_bytes)));
     Table::new("replicas", title, replicas)
         .column("topic", "Topic", |it| cell::topic(&it.facts.topic))
         .number("partition", "Partition", |it| cell::plain(i64::from(it.facts.partition)))
@@ -274,7 +273,7 @@ pub(super) fn replica_table<'a>(title: &str, cores: &'a [Core<'a>]) -> Table<'a,
 /// All cores, the busiest first.
 fn core_table<'a>(cores: &'a [Core<'a>]) -> Table<'a, &'a Core<'a>> {
     let mut rows: Vec<_> = cores.iter().collect();
-    rows.cold_sort_by_key(|it| Reverse(it.traffic));
+    rows.sort_by_key(|it| Reverse(it.traffic));
     Table::new("cores", "Cores", rows)
         .column("node", "Node", |it| cell::node(it.node))
         .column("core", "Core", |it| cell::plain(it.core.map(i64::from)))

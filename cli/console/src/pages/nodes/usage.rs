@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use lean::Sort as _;
 use maud::{Html, html};
 use operations::words::size;
 use serde_json::{Value, json};
@@ -111,7 +110,7 @@ fn rows<'a>(load: Option<&'a LoadFacts>, cores: &'a [Core<'a>]) -> Vec<Row<'a>> 
         // In coarse steps, or the rows would change places at each refresh. A silent core is the busiest.
         let step = |it: &CoreLoad| percent(it).map_or(i64::MAX, |percent| percent / 5);
         let traffic = |it: &Row<'_>| it.placed.and_then(|it| it.traffic?.checked_ilog2());
-        rows.cold_sort_by_key(|it| Reverse((it.load.map(step), traffic(it))));
+        rows.sort_by_key(|it| Reverse((it.load.map(step), traffic(it))));
     }
     rows
 }

@@ -1,7 +1,6 @@
 //! The list of topics.
 
 use anyhow::Result;
-use lean::Sort as _;
 use maud::html;
 use wire::msg::describe_facts::TopicFacts;
 
@@ -32,7 +31,7 @@ pub(crate) fn list(request: &Request<'_>) -> Result<Response> {
         mirror: mirrors::of_topic(&snapshot, &topic.name).map(|(of, it)| mirrors::badge(of, it)),
     });
     let mut rows: Vec<_> = rows.collect();
-    rows.cold_sort_by_key(|it| is_internal(&it.topic.name));
+    rows.sort_by_key(|it| is_internal(&it.topic.name));
     let partitions: usize = rows.iter().map(|it| it.topic.partitions.len()).sum();
     let ill = rows.iter().filter(|it| it.figures.health > Health::Reassigning).count();
     let size = rows.iter().filter_map(|it| it.figures.size_bytes).reduce(i64::saturating_add);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use anyhow::Result;
 use client::conn::{Conn, check_with, code_of};
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use maud::html;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_producers::{
@@ -42,7 +42,7 @@ pub(crate) fn producers(request: &Request<'_>, name: &str) -> Result<Response> {
             outcome => request.optional(&format!("The producers on node {leader}"), outcome),
         };
     }
-    rows.cold_sort_by_key(|(_, it)| (it.current_txn_start_offset < 0, Reverse(it.last_timestamp)));
+    rows.sort_by_key(|(_, it)| (it.current_txn_start_offset < 0, Reverse(it.last_timestamp)));
     let mut page = frame(name).live().json("next_partition", next).about(html! {
         "Idempotent and transactional producers. For all connections, see "
         a href=(Url::of(&["clients"])) { "Clients" } "."

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use client::offsets::{self, EARLIEST, LATEST};
 use client::times::now_ms;
-use lean::Sort as _;
 use maud::html;
 use serde_json::Value;
 use wire::msg::describe_facts::{PartitionFacts, TopicFacts};
@@ -68,7 +67,7 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         page = page.charts([chart(request, &snapshot, topic)]);
     }
     let mut hot: Vec<_> = rows.iter().filter(|it| it.is_hot).collect();
-    hot.cold_sort_by_key(|it| std::cmp::Reverse(it.figures.bytes_in_per_s));
+    hot.sort_by_key(|it| std::cmp::Reverse(it.figures.bytes_in_per_s));
     if !hot.is_empty() {
         let list = cell::list(hot.iter().map(|it| partition_link(name, it.partition.index)));
         let text = "These partitions get over three times the traffic of the others: ";

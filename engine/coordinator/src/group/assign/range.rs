@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};
@@ -14,7 +14,7 @@ pub(super) fn assign(
     topics: &SortedMap<Uuid, i32>,
 ) -> Vec<Partitions> {
     let mut order: Vec<usize> = (0..members.len()).collect();
-    order.cold_sort_by(|a, b| by_name(&members[*a], &members[*b]));
+    order.sort_by(|a, b| by_name(&members[*a], &members[*b]));
     let mut dealt = vec![Partitions::new(); members.len()];
     let mut readers: SortedMap<Uuid, Vec<usize>> = SortedMap::new();
     for at in order {

@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};
@@ -139,7 +139,7 @@ impl PartialAssignment {
             // Partitions per subscriber, in thousandths.
             i64::from(*count) * 1_000 / i64::try_from(among).unwrap_or(i64::MAX)
         };
-        order.cold_sort_by_key(|it| (std::cmp::Reverse(share(it)), it.0));
+        order.sort_by_key(|it| (std::cmp::Reverse(share(it)), it.0));
         for (topic, count) in &order {
             for partition in 0..*count {
                 if !self.taken.contains(&(*topic, partition)) {

@@ -3,8 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use lean::Sort;
-
 use crate::group::{Memory, Ticket};
 use crate::memory::Charge;
 
@@ -107,7 +105,7 @@ impl Protocols {
     /// Returns a copy with `protocol` moved to the front, if it is in the list.
     pub(in crate::group) fn with_first(&self, protocol: &str) -> Self {
         let mut protocols = self.0.clone();
-        protocols.cold_sort_by_key(|(name, _)| **name != *protocol);
+        protocols.sort_by_key(|(name, _)| **name != *protocol);
         Self(protocols)
     }
 

@@ -8,7 +8,6 @@
 
 use std::rc::Rc;
 
-use lean::Sort;
 use wire::subscription::{CONSUMER, PartitionsByTopic, Subscription, write_assignment};
 
 use super::heartbeat::MemberIdentity;
@@ -231,7 +230,7 @@ fn profile(
     former: &Profile,
 ) -> Profile {
     let mut topics: Vec<Rc<str>> = subscription.topics.into_iter().map(Rc::from).collect();
-    topics.cold_sort();
+    topics.sort();
     topics.dedup();
     let (_, rebalance_timeout) = timeouts(request);
     Profile {

@@ -4,7 +4,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use lean::Sort;
 use wire::plant::PlantedBug;
 use wire::primitives::Uuid;
 
@@ -514,7 +513,7 @@ impl Consumer {
 fn profile(heartbeat: &ConsumerHeartbeat, former: &Profile) -> Profile {
     let topics = heartbeat.topics.as_ref().map(|topics| {
         let mut topics: Vec<Rc<str>> = topics.iter().map(|topic| Rc::from(&**topic)).collect();
-        topics.cold_sort();
+        topics.sort();
         topics.dedup();
         topics
     });

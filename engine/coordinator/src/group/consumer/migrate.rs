@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 use wire::subscription::Subscription;
 
 use super::classic_member::{by_id, by_name};
@@ -182,7 +182,7 @@ impl Consumer {
 
 fn profile(migrating: MigratingMember, subscription: Subscription) -> Profile {
     let mut topics: Vec<Rc<str>> = subscription.topics.into_iter().map(Rc::from).collect();
-    topics.cold_sort();
+    topics.sort();
     topics.dedup();
     let session_timeout_ms = millis(migrating.session_timeout);
     Profile {

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::primitives::Uuid;
 use wire::record::group::{
     AssignedPartitions, ClassicMemberMetadata, ClassicProtocol, ConsumerGroupKey,
@@ -291,7 +291,7 @@ impl Consumer {
     ) {
         let mut topics: Vec<Rc<str>> =
             value.subscribed_topic_names.into_iter().map(Rc::from).collect();
-        topics.cold_sort();
+        topics.sort();
         topics.dedup();
         let profile = Profile {
             instance: value.instance_id.map(Rc::from),

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::primitives::Uuid;
 
 use crate::group::assign::{MemberToAssign, Partitions};
@@ -37,7 +37,7 @@ pub(super) fn assign(
     let mut loads = vec![0; members.len()];
     for (ids, mut readers) in pools {
         // Partitions that are left over go to the members with the fewest of other topics.
-        readers.cold_sort_by_key(|at| loads[*at]);
+        readers.sort_by_key(|at| loads[*at]);
         let partitions = ids.iter().flat_map(|id| places(*id, topics.get(id).copied()));
         let had = readers.iter().map(|at| {
             let had = members[*at].had;

@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::layout::SubtopologyTasks;
 use super::tasks::{OffsetSums, Role, Task, Tasks};
@@ -37,7 +37,7 @@ pub(super) fn assign(
     let mut slots = slots(members, subtopologies);
     let mut deal = Deal::new(members);
     // Members give up the same partitions of all subtopologies, so that ranges stay aligned.
-    slots.cold_sort_by_key(|slot| slot.task.partition);
+    slots.sort_by_key(|slot| slot.task.partition);
     deal.active(&mut slots);
     deal.standbys(&mut slots, standbys.min(deal.processes.len() - 1));
     deal.dealt
@@ -188,7 +188,7 @@ impl Deal {
             !copies.any(|member| self.offer(slot, member, Role::Active, &mut quota))
         });
         // Dealing one subtopology after the other spreads each of them over all members.
-        open.cold_sort_by(|a, b| a.task.cmp(&b.task));
+        open.sort_by(|a, b| a.task.cmp(&b.task));
         for slot in open {
             loop {
                 let least = *self.by_load.first().expect("the quotas add up to all tasks");

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 use wire::record::group::streams::{
     HeldTasks as StoredTasks, StreamsGroupCurrentMemberAssignmentValue, StreamsRecord, TaskIds,
 };
@@ -111,7 +111,7 @@ impl Streams {
             StreamsRecord::Group(_, value) => {
                 self.metadata = value.unwrap_or_default();
                 let configs = self.metadata.last_assignment_configs.iter_mut();
-                configs.for_each(|configs| configs.cold_sort_by(|a, b| a.key.cmp(&b.key)));
+                configs.for_each(|configs| configs.sort_by(|a, b| a.key.cmp(&b.key)));
             }
             StreamsRecord::Topology(_, value) => {
                 self.topology = value.map(|value| Topology::new(value, memory));
@@ -123,7 +123,7 @@ impl Streams {
             }
             StreamsRecord::Member(key, None) => drop(self.remove(&key.member.into())),
             StreamsRecord::Member(key, Some(mut profile)) => {
-                profile.client_tags.cold_sort_by(|a, b| a.key.cmp(&b.key));
+                profile.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
                 if profile.user_endpoint.is_some() {
                     self.endpoint_epoch = 1;
                 }

@@ -1,6 +1,5 @@
 //! A StreamsGroupHeartbeat request, and the checks that need no group.
 
-use lean::Sort;
 use wire::record::group::streams::{Endpoint, KeyValue};
 
 use super::member::StreamsProfile;
@@ -111,7 +110,7 @@ impl StreamsHeartbeat {
             || StreamsProfile { instance_id: None, rack_id: None, ..StreamsProfile::default() };
         let former = former.cloned().unwrap_or_else(new);
         let tags = self.tags.clone().map(|mut tags| {
-            tags.cold_sort_by(|a, b| a.key.cmp(&b.key));
+            tags.sort_by(|a, b| a.key.cmp(&b.key));
             tags.dedup_by(|a, b| a.key == b.key);
             tags
         });

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use wire::record::group::streams::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
 
 use super::layout;
@@ -52,9 +52,7 @@ impl Topology {
 
 /// Sorts the subtopologies by id, so that topologies compare equal whatever their order was.
 pub(super) fn sort(topology: &mut StreamsTopology) {
-    topology
-        .subtopologies
-        .cold_sort_by(|a, b| order(&a.subtopology_id).cmp(&order(&b.subtopology_id)));
+    topology.subtopologies.sort_by(|a, b| order(&a.subtopology_id).cmp(&order(&b.subtopology_id)));
 }
 
 /// Kafka Streams numbers its subtopologies along the flow of records. This order keeps 2 before 10.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 
 use futures_util::{StreamExt, stream};
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use wire::primitives::Uuid;
 
 use super::super::FRAME_BYTES;
@@ -112,7 +112,7 @@ impl Found {
                 Err(BadHead::Damaged) => self.damaged("a head is damaged")?,
             }
         }
-        self.heads.cold_sort_by_key(|(_, head)| head.generation);
+        self.heads.sort_by_key(|(_, head)| head.generation);
         // Both heads are synced before the first frame, so only an interrupted creation leaves one zero.
         if self.heads.len() < 2 && (!self.is_empty() || self.has_frames(file, len).await?) {
             self.damaged("a head is missing")?;

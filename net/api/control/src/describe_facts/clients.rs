@@ -1,6 +1,6 @@
 //! The section `clients`: the open connections, grouped by client.
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use net_core::conn::Conn;
 use wire::msg::describe_facts::ClientFacts;
 
@@ -31,7 +31,7 @@ pub(super) async fn describe(core: &ApiCore, room: &mut Room<'_>) -> Vec<ClientF
 
 /// Sorts the clients of all cores, and joins those that have connections to several.
 pub(super) fn merge(clients: &mut Vec<ClientFacts>) {
-    clients.cold_sort_by(|a, b| texts(a).cmp(&texts(b)));
+    clients.sort_by(|a, b| texts(a).cmp(&texts(b)));
     clients.dedup_by(|next, kept| {
         let is_same = texts(next) == texts(kept);
         if is_same {

@@ -2,7 +2,7 @@
 
 use coordinator::group::Shard;
 use coordinator::host::CurrentTime;
-use lean::{Sort as _, SortedMap};
+use lean::SortedMap;
 use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts};
 
 use super::{Room, number};
@@ -76,6 +76,6 @@ fn group(shard: &Shard, now: CurrentTime, name: &str, room: &mut Room<'_>) -> Op
         let (topic, member) = (topic.to_owned(), owner.unwrap_or(-1));
         facts.commits.push(CommitFacts { topic, partition, offset: -1, member });
     }
-    facts.commits.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    facts.commits.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Some(facts)
 }

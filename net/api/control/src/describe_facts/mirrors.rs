@@ -1,7 +1,7 @@
 //! The section `MIRRORS`: the mirrors in this node's metadata, joined with what its cores do for them.
 
 use engine::ids::{PartitionId, TopicId};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use net_core::calls::facts::CoreFacts;
 use replication::image::Image;
 use replication::mirror::{Mirror, MirroredTopic};
@@ -54,12 +54,12 @@ pub(super) async fn describe(
                 let known = image.topics().partition(id, PartitionId(it.partition));
                 known.is_some_and(|known| known.leader_epoch.0 == it.leader_epoch)
             });
-            topic.partitions.cold_sort_by(|a, b| a.partition.cmp(&b.partition));
+            topic.partitions.sort_by(|a, b| a.partition.cmp(&b.partition));
             mirror.topics.push(topic);
         }
     }
     for mirror in &mut mirrors {
-        mirror.topics.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        mirror.topics.sort_by(|a, b| a.name.cmp(&b.name));
     }
     mirrors
 }

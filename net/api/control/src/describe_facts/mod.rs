@@ -25,7 +25,7 @@ use std::time::Duration;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 use futures_util::future::{Either, join3, select};
-use lean::{Sort, SortedMap, SortedSet, join_all};
+use lean::{SortedMap, SortedSet, join_all};
 use net_core::calls::facts::{CoreFacts, GatherFacts, GatheredBytes, GetQuorumFacts};
 use net_core::conn::read::Frame;
 use net_core::conn::reply::Reply;
@@ -122,10 +122,8 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
 /// Sorts the replicas and the groups. Each core has sorted its replicas, and a stable sort only merges those.
 async fn sorted(cx: &Cx, mut response: DescribeFactsResponse) -> DescribeFactsResponse {
     aside_for_client(&cx.core.rt, response.replicas.len() + response.groups.len(), move || {
-        response
-            .replicas
-            .cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        response.groups.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        response.replicas.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        response.groups.sort_by(|a, b| a.name.cmp(&b.name));
         response
     })
     .await

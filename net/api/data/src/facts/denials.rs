@@ -6,7 +6,6 @@ use std::hash::BuildHasher;
 use std::net::IpAddr;
 
 use engine::rt::HashState;
-use lean::Sort;
 use wire::msg::describe_facts::DenialFacts;
 
 use super::shortened;
@@ -83,7 +82,7 @@ impl Denials {
 
 /// Joins the equal denials of different cores, and keeps the newest, which come first.
 pub fn merge(denials: &mut Vec<DenialFacts>) {
-    denials.cold_sort_by(|a, b| texts(a).cmp(&texts(b)));
+    denials.sort_by(|a, b| texts(a).cmp(&texts(b)));
     denials.dedup_by(|next, kept| {
         let is_same = texts(next) == texts(kept);
         if is_same {
@@ -92,7 +91,7 @@ pub fn merge(denials: &mut Vec<DenialFacts>) {
         }
         is_same
     });
-    denials.cold_sort_by_key(|it| std::cmp::Reverse(it.last_ms));
+    denials.sort_by_key(|it| std::cmp::Reverse(it.last_ms));
     denials.truncate(DENIALS_MAX);
 }
 

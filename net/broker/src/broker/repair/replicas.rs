@@ -15,7 +15,6 @@ use engine::partition::Partition;
 use engine::rt::Instant;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use lean::Sort;
 use net_core::core::replica_throttle::Side;
 use net_core::peer::{Channel, ChannelOptions};
 use replication::cores::PartitionKey;
@@ -71,7 +70,7 @@ impl<'a> Replicas<'a> {
         let state = image.topics().partition(key.topic, key.partition)?;
         let mut ids: Vec<_> =
             state.replicas.iter().copied().filter(|id| *id != core.node.id).collect();
-        ids.cold_sort_by_key(|id| (!state.isr.contains(id), state.leader == Some(*id)));
+        ids.sort_by_key(|id| (!state.isr.contains(id), state.leader == Some(*id)));
         let replica = |id| {
             let last = RefCell::new(Response::NotFetched);
             let (channel, bytes, compaction) = Default::default();

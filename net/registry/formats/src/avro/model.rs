@@ -1,7 +1,5 @@
 //! A schema as a list of types that refer to each other by position, so that they can form cycles.
 
-use lean::Sort;
-
 use crate::json::Json;
 
 /// A position in [`Schema::types`].
@@ -191,7 +189,7 @@ impl Members {
     /// Fails with a name that occurs twice.
     pub(super) fn new(names: &mut dyn Iterator<Item = &String>) -> Result<Self, String> {
         let mut sorted: Vec<(String, usize)> = names.cloned().zip(0..).collect();
-        sorted.cold_sort();
+        sorted.sort();
         match sorted.array_windows().find(|[one, next]| one.0 == next.0) {
             Some([(name, _), _]) => Err(name.clone()),
             None => Ok(Self(sorted)),

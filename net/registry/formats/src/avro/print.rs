@@ -1,6 +1,6 @@
 //! From types to the text of Java's `Schema.toString`. Ids and GUIDs depend on every byte of it.
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 
 use super::java;
 use super::model::{Field, Id, Kind, Logical, Properties, Schema, Type, split};
@@ -166,7 +166,7 @@ impl<'a> Printer<'a> {
     fn names(&mut self, names: &[String], space: &str, sorts: bool) -> Printed {
         let mut names: Vec<&String> = names.iter().collect();
         if sorts {
-            names.cold_sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
+            names.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
         }
         self.open('[')?;
         names.into_iter().for_each(|name| self.string(relative(name, space)));

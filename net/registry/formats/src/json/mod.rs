@@ -5,8 +5,6 @@ mod parse;
 
 use std::fmt::{self, Write};
 
-use lean::Sort;
-
 use crate::Error;
 
 /// How deep arrays and objects may be nested.
@@ -67,7 +65,7 @@ impl Json {
         match self {
             Self::Array(items) => items.iter_mut().for_each(Self::sort_keys),
             Self::Object(members) => {
-                members.cold_sort_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
+                members.sort_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
                 members.iter_mut().for_each(|(_, value)| value.sort_keys());
             }
             _ => {}

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::{mem, ptr, slice};
 
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 
 use super::decimal::{self, Decimal};
 use super::keywords::{Draft, Takes, implied_type, is_schema};
@@ -216,7 +216,7 @@ impl<'a> Loader<'a> {
             (_, Json::Object(members)) => {
                 let mut members: Vec<_> = members.iter().collect();
                 if keyword != "patternProperties" {
-                    members.cold_sort_by(|a, b| a.0.cmp(&b.0));
+                    members.sort_by(|a, b| a.0.cmp(&b.0));
                 }
                 let (mut named, mut sets) = (Vec::new(), Vec::new());
                 for (name, member) in members {
@@ -444,7 +444,7 @@ fn checked_uri(base: &str, relative: &str) -> Result<String, Error> {
 fn set(json: &Json, text: fn(&Json) -> String) -> Vec<String> {
     let mut set: Vec<_> =
         json.as_array().unwrap_or(slice::from_ref(json)).iter().map(text).collect();
-    set.cold_sort();
+    set.sort();
     set.dedup();
     set
 }

@@ -6,8 +6,6 @@
 
 use std::mem::take;
 
-use lean::Sort;
-
 use super::limits::Budget;
 use super::load::{Loaded, from_base64};
 use super::pool::Pool;
@@ -25,12 +23,12 @@ pub(super) fn text(file: &File, pool: &Pool, is_normalized: bool) -> String {
     for import in file.imports.iter_mut().filter(|import| import.0 == Import::Weak) {
         import.0 = Import::Plain;
     }
-    file.imports.cold_sort();
+    file.imports.sort();
     visit_file(&mut file, &mut |options| {
         for option in options.iter_mut() {
             join_keys(&mut option.value);
         }
-        options.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        options.sort_by(|a, b| a.name.cmp(&b.name));
     });
     print::file(&file)
 }
@@ -75,7 +73,7 @@ fn join_keys(value: &mut Value) -> bool {
     let mut has_repeated = false;
     match value {
         Value::Message(members) => {
-            members.cold_sort_by(|a, b| a.0.cmp(&b.0));
+            members.sort_by(|a, b| a.0.cmp(&b.0));
             let mut lists: Vec<(String, Vec<Value>)> = Vec::new();
             for (key, mut value) in take(members) {
                 has_repeated |= join_keys(&mut value);

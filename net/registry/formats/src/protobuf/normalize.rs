@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::mem::take;
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 
 use super::limits::Budget;
 use super::options::{Options, default_value};
@@ -16,7 +16,7 @@ pub(super) fn file(file: &File, pool: &Pool) -> File {
     let budget = &RefCell::new(Budget::tokens());
     let normalizer = Normalizer { pool, budget, scope: pool.files[0].package, is_proto3 };
     file.syntax = file.syntax.filter(|_| is_proto3);
-    file.imports.cold_sort();
+    file.imports.sort();
     file.imports.dedup();
     normalizer.body(&mut file.top, "File");
     for service in &mut file.services {
@@ -55,7 +55,7 @@ impl Normalizer<'_> {
             self.options(&mut oneof.options, "Oneof");
             self.fields(&mut oneof.fields);
         }
-        body.oneofs.cold_sort_by_key(|oneof| oneof.fields[0].number);
+        body.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
         self.extends(&mut body.extends);
         for message in &mut body.messages {
             self.message(message);
@@ -102,7 +102,7 @@ impl Normalizer<'_> {
     }
 
     fn fields(&self, fields: &mut [Field]) {
-        fields.cold_sort_by_key(|field| field.number);
+        fields.sort_by_key(|field| field.number);
         for field in fields {
             let of = self.pool.type_of(self.scope, &field.type_name);
             field.type_name = self.pool.qualify(self.scope, &field.type_name);
@@ -127,7 +127,7 @@ impl Normalizer<'_> {
         self.ranges(&mut declared.reserved);
         // proto3 demands zero first, even before negative numbers.
         let rank = |value: &Field| (self.is_proto3 && value.number != 0, value.number);
-        declared.values.cold_sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
+        declared.values.sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
         for value in &mut declared.values {
             self.options(&mut value.options, "EnumValue");
         }
@@ -142,7 +142,7 @@ impl Normalizer<'_> {
                 statements.push(Ranges { items: vec![item], options });
             }
         }
-        statements.cold_sort_by(|a, b| a.items[0].cmp(&b.items[0]));
+        statements.sort_by(|a, b| a.items[0].cmp(&b.items[0]));
     }
 
     fn options(&self, options: &mut Vec<Setting>, target: &str) {
@@ -155,7 +155,7 @@ impl Normalizer<'_> {
         for option in options.iter_mut() {
             sort_value(&mut option.value);
         }
-        options.cold_sort_by_cached_key(|option| option.name.trim_matches(['(', ')']).to_owned());
+        options.sort_by_cached_key(|option| option.name.trim_matches(['(', ')']).to_owned());
     }
 
     /// Passing through the binary form resolves names, merges `(a).b` with `(a).c`, and gives
@@ -181,7 +181,7 @@ fn sort_value(value: &mut Value) {
         Value::Message(members) => {
             members.iter_mut().for_each(|member| sort_value(&mut member.1));
             members.retain(|member| !matches!(&member.1, Value::List(items) if items.is_empty()));
-            members.cold_sort_by(|a, b| a.0.cmp(&b.0));
+            members.sort_by(|a, b| a.0.cmp(&b.0));
         }
         Value::List(items) => {
             items.iter_mut().for_each(sort_value);

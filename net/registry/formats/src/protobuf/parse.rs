@@ -1,7 +1,5 @@
 //! The grammar of proto2 and proto3.
 
-use lean::Sort;
-
 use super::limits::{Budget, NESTING_MAX, deeper};
 use super::tokens::Tokens;
 use super::tree::{
@@ -265,7 +263,7 @@ impl Parser<'_> {
             self.tokens.require("]")?;
         }
         // Confluent prints these two last.
-        options.cold_sort_by_key(|option| (option.name == "json_name", option.name == "default"));
+        options.sort_by_key(|option| (option.name == "json_name", option.name == "default"));
         Ok(options)
     }
 

@@ -7,7 +7,7 @@
 //! Confluent's registry changes some Protobuf schemas before it stores them. If a subject has no version
 //! that is the same, it is searched again for what that registry would have stored.
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 use registry_formats::Format;
 use registry_formats::json::Json;
 
@@ -59,7 +59,7 @@ impl Call<'_> {
         let normalize = (self.request.flag("normalize") || by_default == Some(Json::Bool(true)))
             && !(is_import && id.is_some());
         if normalize {
-            content.references.cold_sort();
+            content.references.sort();
             content.references.dedup();
         }
         let (parsed, sent_text) = (Parsed::new(self.state, &content), content.text.clone());
@@ -113,7 +113,7 @@ impl Call<'_> {
             identical.append(&mut state.ids_by_guid(draft.content.guid()));
         }
         let identical: SortedSet<i32> = identical.into_iter().collect();
-        versions.cold_sort_by_cached_key(|it| {
+        versions.sort_by_cached_key(|it| {
             let has_other_text = state.schema(it.id).content.text != draft.sent_text;
             [!identical.contains(&it.id), has_other_text, !similar.contains(&it.id), it.is_deleted]
         });
@@ -195,7 +195,7 @@ impl Call<'_> {
         let stored = &self.state.schema(id).content;
         let mut references = stored.references.clone();
         if draft.print == Print::Normalized {
-            references.cold_sort();
+            references.sort();
             references.dedup();
         }
         let is_comparable =

@@ -1,6 +1,6 @@
 //! A schema's metadata and rules. The registry stores and compares them, and only clients act on them.
 
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 use md5::{Digest, Md5};
 use registry_formats::json::Json;
 
@@ -130,7 +130,7 @@ fn string(value: &Json) -> Option<Json> {
 
 fn string_set(value: &Json) -> Option<Json> {
     let mut strings: Vec<Json> = value.as_array()?.iter().map(string).collect::<Option<_>>()?;
-    strings.cold_sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+    strings.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
     strings.dedup();
     Some(Json::Array(strings))
 }

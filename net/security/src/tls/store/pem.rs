@@ -3,7 +3,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use lean::Sort;
 use rustls::pki_types::CertificateDer;
 
 use super::{StoreError, decrypt};
@@ -127,7 +126,7 @@ fn markers(text: &str) -> Vec<Marker> {
         }
         offset += content.len();
     }
-    markers.cold_sort_by_key(|marker| marker.start);
+    markers.sort_by_key(|marker| marker.start);
     markers
 }
 

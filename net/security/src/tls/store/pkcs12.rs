@@ -1,6 +1,5 @@
 //! Reads PKCS12 stores.
 
-use lean::Sort;
 use p12_keystore::error::Error;
 use p12_keystore::{CertificateBag, Pkcs12Archive};
 use rustls::pki_types::CertificateDer;
@@ -11,12 +10,12 @@ use crate::tls::der;
 /// The first usable private key in the order of the aliases, with its certificate chain.
 pub(super) fn identity(bytes: &[u8], password: Option<&str>) -> Result<Identity, StoreError> {
     let Pkcs12Archive { mut keys, certs, .. } = read(bytes, password)?;
-    keys.cold_sort_by(|a, b| a.friendly_name.cmp(&b.friendly_name));
+    keys.sort_by(|a, b| a.friendly_name.cmp(&b.friendly_name));
     first_usable(keys.iter().map(|key| {
         let id: Option<&[u8]> = key.local_key_id.as_ref().map(AsRef::as_ref);
         let is_own = |bag: &CertificateBag| bag.local_key_id.as_deref() == id;
         let mut bags: Vec<_> = certs.iter().filter(|bag| is_own(bag) || !bag.trusted).collect();
-        bags.cold_sort_by_key(|bag| !is_own(bag));
+        bags.sort_by_key(|bag| !is_own(bag));
         Identity::assemble(key.key.as_der(), &mut bags.into_iter().map(certificate).collect())
     }))
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lean::{Sort, SortedMap};
+use lean::SortedMap;
 
 use super::{Member, Protocol};
 use crate::workload::Scene;
@@ -88,7 +88,7 @@ fn agree(board: &[Option<Standing>], partitions: i32) -> bool {
         all.extend(&standing.has);
     }
     groups.into_values().all(|(_, mut all)| {
-        all.cold_sort();
+        all.sort();
         all.into_iter().eq(0..partitions)
     })
 }

@@ -193,7 +193,7 @@ fn remote_segments(
         let all = ledgers.catalog(deleted.id, index).into_iter().flat_map(|it| it.iter());
         let mut finished: Vec<_> =
             all.filter(|it| it.state == SegmentState::CopyFinished).collect();
-        lean::Sort::cold_sort_by_key(&mut finished[..], |it| it.start);
+        finished.sort_by_key(|it| it.start);
         let reach =
             |at: i64, it: &RemoteSegment| if it.start <= at { at.max(it.end + 1) } else { at };
         let gap = finished.iter().fold(start, reach);

@@ -2,7 +2,7 @@
 //! its old id.
 
 use engine::ids::{BrokerId, TopicId};
-use lean::{Sort, SortedMap, SortedSet};
+use lean::{SortedMap, SortedSet};
 use net_broker::coordinator::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, partition_of};
 use net_core::calls::Failure;
 use replication::controller::kept::Deleted;
@@ -80,7 +80,7 @@ async fn share_groups(task: Task<'_>) -> Result<Vec<String>, Failure> {
         Failure::check(listed.error_code)?;
         ids.extend(listed.groups.iter().map(|it| it.group_id.to_owned()));
     }
-    ids.cold_sort();
+    ids.sort();
     ids.dedup();
     Ok(ids)
 }

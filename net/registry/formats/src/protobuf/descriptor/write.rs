@@ -1,6 +1,6 @@
 //! Writes a descriptor that Protobuf's libraries can load.
 
-use lean::{Sort, SortedSet};
+use lean::SortedSet;
 
 use super::{
     ENUM_RESERVED, EXTENSIONS, FILE, Layout, MESSAGE, NAME, RESERVED, RangeLayout, TYPE_ENUM,
@@ -154,7 +154,7 @@ impl Scope<'_> {
         // proto3 demands zero first, but Confluent's normalised text has negative numbers there.
         let mut values: Vec<_> = declared.values.iter().collect();
         if self.is_proto3 && values.first().is_some_and(|first| first.number != 0) {
-            values.cold_sort_by_key(|member| member.number != 0);
+            values.sort_by_key(|member| member.number != 0);
         }
         for member in values {
             let mut written = named(&member.name);
