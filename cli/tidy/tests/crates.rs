@@ -329,6 +329,33 @@ pub(super) fn request_schemas(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
+/// In a release, no crate at level "s" or "z" depends on one at level 0, whose unoptimized generic code it would use.
+pub(super) fn levels(tree: &Tree) -> Vec<Finding> {
+    let workspace = tree.manifests.iter().filter(|(path, _)| path == "Cargo.toml");
+    let rows = workspace.flat_map(|(_, text)| {
+        let table = text.lines().skip_while(|it| *it != "[profile.release.package]").skip(1);
+        table.take_while(|it| !it.starts_with('['))
+    });
+    let levels: Vec<_> = rows.filter_map(|it| it.split_once(" = { opt-level = ")).collect();
+    let level = |package: &str| {
+        let row = levels.iter().find(|(name, _)| *name == package);
+        row.map_or("z", |(_, level)| level.trim_matches(['"', ' ', '}']))
+    };
+    let mut findings = Vec::new();
+    for (path, text) in &tree.manifests {
+        let package = text.lines().find_map(|it| it.strip_prefix("name = ")).unwrap_or_default();
+        if path == "Cargo.toml" || !["s", "z"].contains(&level(package.trim_matches('"'))) {
+            continue;
+        }
+        for (line, name) in dependencies(text) {
+            if level(&name) == "0" || level(&format!("odradek-{name}")) == "0" {
+                findings.push(finding(path, line, format!("{name} has level 0 in a release")));
+            }
+        }
+    }
+    findings
+}
+
 /// Whether the name is that of one of our packages, or the workspace gives it to a crate at a path.
 fn is_workspace_crate(tree: &Tree, name: &str) -> bool {
     let workspace = tree.manifests.iter().filter(|(path, _)| path == "Cargo.toml");
@@ -366,13 +393,24 @@ fn finding(path: &str, line: usize, what: String) -> Finding {
 }
 
 mod tests {
-    use super::{Tree, manifests, request_schemas};
+    use super::{Tree, levels, manifests, request_schemas};
 
     fn offences(path: &str, text: &str) -> Vec<String> {
         let ours = ["config", "net-broker", "net-node", "sim", "wire"];
         let workspace = ours.map(|name| format!("{name} = {{ path = \"a\" }}\n")).concat();
         let tree = Tree::of(&[("Cargo.toml", &workspace), (path, text)]);
         manifests(&tree).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_small_crate_above_an_unoptimized_one_is_found() {
+        let workspace = "[profile.release.package]\nodradek-tune = { opt-level = 0 }\n\
+                         odradek = { opt-level = 2 }\n";
+        for (package, offences) in [("odradek-console", 1), ("odradek", 0), ("odradek-tune", 0)] {
+            let text = format!("name = \"{package}\"\n[dependencies]\ntune.workspace = true\n");
+            let tree = Tree::of(&[("Cargo.toml", workspace), ("cli/Cargo.toml", &text)]);
+            assert_eq!(levels(&tree).len(), offences, "{package}");
+        }
     }
 
     #[test]

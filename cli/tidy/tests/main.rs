@@ -52,6 +52,11 @@ fn dependencies_point_one_way() {
 }
 
 #[test]
+fn no_small_crate_uses_unoptimized_generic_code() {
+    assert_kept(crates::levels);
+}
+
+#[test]
 fn folders_of_the_shell_import_only_what_they_may() {
     assert_kept(layers::arrows);
 }
