@@ -28,6 +28,7 @@ declare -A modes=(
     [share]='--nodes 3 --groups share' [streams]='--nodes 3 --groups streams'
     [operator]=--operator [pressure]=--pressure [network]=--network [absences]=--absences [mirror]=--mirror
 )
+# shellcheck disable=SC2034 # The commands use it.
 mapfile -t seed_parts < <(printf 'seeds-%s\n' "${!modes[@]}" | LC_ALL=C sort)
 
 # use PROFILE: makes the binary of `release` or `checked` the one under test, and builds it unless one is given.
