@@ -245,7 +245,7 @@ fn a_move_copies_no_transaction_index_that_a_scrub_has_found_wrong() {
         let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
         partition.scrub(&throttle).await.expect("scrubbed");
         let first = partition.begin_move(&target).await.expect("begins").expect("a move");
-        assert_matches!(first.run(&throttle).await, Err(LogError::Corrupt { .. }));
+        assert!(matches!(first.run(&throttle).await, Err(LogError::Corrupt { .. })));
         repair(&rt, &partition, &Copies::of(&log, &[])).await;
         let second = partition.begin_move(&target).await.expect("begins").expect("a move");
         assert!(matches!(second.run(&throttle).await, Ok(DirMoveOutcome::Moved { .. })));
