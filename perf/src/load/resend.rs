@@ -325,7 +325,7 @@ impl Resend {
             parcels.extend(stream.queue.drain(..).map(|(parcel, _)| parcel));
         }
         self.waiting.clear();
-        parcels.sort_by(|a, b| a.first.cmp(&b.first));
+        parcels.sort_by_key(|it| it.first);
         for parcel in &parcels {
             self.fail(parcel);
             self.settle(cx, parcel, now);

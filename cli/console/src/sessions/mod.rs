@@ -162,7 +162,7 @@ impl Sessions {
             !user.sessions.is_empty() || now < user.trusted_until
         });
         let mut viewers: Vec<_> = users.iter().map(|it| (it.viewer.used(), &it.viewer)).collect();
-        viewers.sort_by(|a, b| b.0.cmp(&a.0));
+        viewers.sort_by_key(|it| std::cmp::Reverse(it.0));
         viewers.iter().skip(CACHED_MAX).for_each(|it| it.1.release());
     }
 }

@@ -53,7 +53,7 @@ impl SourceMetadata {
 
 fn topic(topic: &MetadataResponseTopic<'_>) -> TopicMetadata {
     let mut partitions: Vec<_> = topic.partitions.iter().map(|it| partition(&it)).collect();
-    partitions.sort_by(|a, b| a.index.cmp(&b.index));
+    partitions.sort_by_key(|it| it.index);
     TopicMetadata {
         name: topic.name.unwrap_or_default().to_owned(),
         id: TopicId(topic.topic_id),

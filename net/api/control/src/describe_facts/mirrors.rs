@@ -54,7 +54,7 @@ pub(super) async fn describe(
                 let known = image.topics().partition(id, PartitionId(it.partition));
                 known.is_some_and(|known| known.leader_epoch.0 == it.leader_epoch)
             });
-            topic.partitions.sort_by(|a, b| a.partition.cmp(&b.partition));
+            topic.partitions.sort_by_key(|it| it.partition);
             mirror.topics.push(topic);
         }
     }
