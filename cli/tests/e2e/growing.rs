@@ -234,7 +234,14 @@ fn a_first_node_that_has_lost_its_disk_begins_no_second_cluster() {
     let site = Site::new();
     let start = site.commands("Start").remove(1);
     assert_eq!([site.init(), site.init()], [Some(0), Some(3)]);
-    site.serve(&start).stop();
+    let first = site.serve(&start);
+    // The slip of a script that runs `init` on every machine.
+    let on_second = |it: &String| it.replace("data1", "data2").replace(".53.1:", ".53.2:");
+    let mut init: Vec<_> = site.commands("Start")[0].iter().map(on_second).collect();
+    init.extend(["--set", "odradek.cluster.listen.ms=0"].map(str::to_owned));
+    site.spawn(&init).prints("This node belongs to the cluster", 1);
+    site.spawn(&site.commands("Grow")[0]).prints("clusters cannot be merged", 1);
+    first.stop();
     fs::remove_dir_all(site.data(1)).expect("it is there");
     let emptied = site.spawn(&start);
     emptied.prints("waiting to join the cluster", 1);

@@ -53,9 +53,10 @@ async fn find_cluster(
         && (!remembered.is_empty() || has_metadata_log(rt, config).await)
     {
         // A lone node that is told to join must not serve its own cluster instead.
-        let is_lone = !names_others && !has_joined;
+        let is_lone = !names_others && remembered.is_empty();
+        let must_wait = is_lone && !has_joined && !config.odradek_cluster;
         let application = Application::new(rt, &known).await?;
-        let found = check_cluster(&application, &meta, is_lone).await?;
+        let found = check_cluster(&application, &meta, is_lone, must_wait).await?;
         return Ok(known.as_member(meta.node_id, &meta.cluster_id, &found));
     }
     if names_others && config.odradek_join.is_empty() {
@@ -92,15 +93,15 @@ async fn has_metadata_log(rt: &Rt, config: &Config) -> bool {
 }
 
 /// Checks that the join addresses belong to this node's own cluster, and returns the other
-/// controllers that they list. Addresses that do not respond are skipped, unless a lone node
-/// has only `--join`.
+/// controllers that they list. Addresses that do not respond are skipped, unless the node `must_wait`, as a
+/// single node does that has only `--join`.
 async fn check_cluster(
     application: &Application<'_>,
     meta: &MetaProperties,
     is_lone: bool,
+    must_wait: bool,
 ) -> Result<Vec<Endpoint>, BootError> {
-    let (rt, config) = (application.rt, application.config);
-    let must_wait = is_lone && !config.odradek_cluster;
+    let rt = application.rt;
     let mut waiting = application.waiting();
     let limit = if is_lone { ALONE } else { BRIEFLY };
     loop {
