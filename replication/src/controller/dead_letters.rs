@@ -23,11 +23,7 @@ impl Controller {
         if let Some(topic) = copied_to(after).filter(|it| copied_to(before) != Some(*it))
             && !may_raise_features
         {
-            let why = format!(
-                "Copying records to the dead-letter topic {topic:.249} needs ALTER on the cluster, because its \
-                 readers get records of every topic that the group reads. Ask an administrator, or leave {COPY} off."
-            );
-            return Err(Rejection::new(ErrorKind::PolicyViolation, why));
+            return Err(copies_denied(topic));
         }
         let Some(topic) = own_topic(after).filter(|_| before.get(TOPIC) != after.get(TOPIC)) else {
             return Ok(None);
@@ -72,6 +68,16 @@ impl Controller {
         );
         Err(Rejection::new(ErrorKind::InvalidConfig, why))
     }
+}
+
+/// The rejection for a client without ALTER on the cluster that directs copies to `topic`.
+#[must_use]
+pub fn copies_denied(topic: &str) -> Rejection {
+    let why = format!(
+        "Copying records to the dead-letter topic {topic:.249} needs ALTER on the cluster, because its \
+         readers get records of every topic that the group reads. Ask an administrator, or leave {COPY} off."
+    );
+    Rejection::new(ErrorKind::PolicyViolation, why)
 }
 
 /// The dead-letter topic in a group's configs, unless that is the default or none.

@@ -29,7 +29,7 @@ pub mod configs;
 pub mod create;
 pub mod create_partitions;
 pub mod credentials;
-mod dead_letters;
+pub mod dead_letters;
 mod defaults;
 pub mod delete;
 pub mod directories;

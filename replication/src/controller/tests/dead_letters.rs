@@ -44,6 +44,22 @@ fn only_a_caller_that_may_change_features_raises_the_level() {
 }
 
 #[test]
+fn only_an_administrator_directs_copies_to_a_topic() {
+    let mut world = World::new(1);
+    assert_eq!(world.controller.alter_configs(&naming("dlq.a")).outcome[0].result, Ok(()));
+    let mut before = crate::image::ConfigMap::new();
+    before.insert("errors.deadletterqueue.topic.name".to_owned(), "dlq.a".to_owned());
+    let mut after = before.clone();
+    after.insert("errors.deadletterqueue.copy.record.enable".to_owned(), "true".to_owned());
+    let allows =
+        |before, may_alter| world.controller.allow_dead_letters(before, &after, may_alter).is_ok();
+    assert_eq!(
+        [allows(&before, false), allows(&before, true), allows(&after, false)],
+        [false, true, true]
+    );
+}
+
+#[test]
 fn an_unfit_name_or_an_older_broker_changes_nothing() {
     let mut world = World::new(1);
     let mut older = World::registration(2, 1, -1);
