@@ -135,19 +135,23 @@ fn the_brokers_of_another_cluster_are_no_super_users_at_a_listener_for_clients()
     let own = jaas(SERVICE, &kdc.keytab(SERVICE));
     let settings = [
         AUTHORIZER,
-        "super.users=User:kafka",
+        "super.users=User:kafka;User:cluster-node",
         &format!("listeners={}", listeners("127.0.0.1")),
         &format!("advertised.listeners={}", listeners("localhost")),
         "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,IN:SASL_PLAINTEXT",
         "inter.broker.listener.name=IN",
         &format!("listener.name.in.gssapi.sasl.jaas.config={own}"),
     ];
-    let node = single_node(&kdc, &settings);
-    let list =
-        |user: &str| with_keytab(&kdc, user, &format!("localhost:{outside}"), &["topic", "list"]);
-    list(SERVICE).expect_success();
-    list("app/elsewhere").expect_success();
-    list("kafka/elsewhere").expect_failure();
-    let why = "no node has the host";
-    eventually(why, LIMIT, || node.log().contains(why).then_some(()));
+    // With the rule, as during the move to it, `kafka` is no longer the nodes' own name.
+    for rule in [&[][..], &[super::OWN_HOSTS]] {
+        let node = single_node(&kdc, &[&settings[..], rule].concat());
+        let list = |user: &str| {
+            with_keytab(&kdc, user, &format!("localhost:{outside}"), &["topic", "list"])
+        };
+        list(SERVICE).expect_success();
+        list("app/elsewhere").expect_success();
+        list("kafka/elsewhere").expect_failure();
+        let why = "no node has the host";
+        eventually(why, LIMIT, || node.log().contains(why).then_some(()));
+    }
 }

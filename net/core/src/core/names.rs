@@ -34,9 +34,16 @@ impl Node {
     ) -> Result<(), String> {
         let brokers = image.brokers().iter().flat_map(|it| it.endpoints.iter());
         let controllers = image.controllers().iter().flat_map(|it| it.endpoints.iter());
+        // While a cluster moves to a rule of its own, the nodes' former name is still a super user.
+        let is_service = [self.config.to_brokers(), self.config.to_controllers()]
+            .into_iter()
+            .filter_map(|it| it.login.as_ref().filter(|it| it.mechanism == MechanismKind::Gssapi))
+            .any(|it| it.user.split_once('/').is_some_and(|(service, _)| service == user));
+        let is_of_nodes = self.own_mechanism(user) == Some(MechanismKind::Gssapi)
+            || is_service && super_users(&self.config).any(|it| it == user);
         let is_allowed = self.config.authorizer_class_name.is_empty()
             || self.is_between_nodes(listener)
-            || self.own_mechanism(user) != Some(MechanismKind::Gssapi)
+            || !is_of_nodes
             || self.advertises(host)
             || brokers.chain(controllers).any(|it| it.host.eq_ignore_ascii_case(host));
         is_allowed.then_some(()).ok_or_else(|| {
