@@ -21,7 +21,7 @@ mod inherit;
 mod settings;
 mod undelete;
 
-pub use self::inherit::{is_lost, origin_of};
+pub use self::inherit::{is_lost, known_ends, origin_of};
 pub use self::undelete::Undelete;
 
 /// The rejection of a step whose phase is unknown, or whose fields do not fit it.

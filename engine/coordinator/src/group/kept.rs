@@ -7,7 +7,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use lean::SortedSet;
+use lean::{SortedMap, SortedSet};
 use wire::primitives::Uuid;
 
 use super::Shard;
@@ -18,8 +18,9 @@ use super::offsets::{Change, CommittedOffset};
 pub enum TopicFate {
     /// The topic can still be undeleted.
     Kept,
-    /// The topic has come back, with this name and id.
-    Undeleted(Arc<str>, Uuid),
+    /// The topic has come back, with this name and id. Partitions that have lost records have the highest offset from
+    /// which a group skips no new ones.
+    Undeleted(Arc<str>, Uuid, SortedMap<i32, i64>),
     /// The topic cannot come back.
     Gone,
 }
@@ -61,7 +62,7 @@ impl Shard {
         let (to, new_id): (Rc<str>, _) = match fate {
             TopicFate::Kept if is_hidden(topic) => return 0,
             TopicFate::Kept => (format!("{HIDDEN}{id}").into(), id),
-            TopicFate::Undeleted(name, heir) => (Rc::from(&**name), *heir),
+            TopicFate::Undeleted(name, heir, _) => (Rc::from(&**name), *heir),
             TopicFate::Gone => return self.topic_deleted_in(group, topic, id),
         };
         let Some(found) = self.groups.get(group).filter(|it| !it.is_deleting) else { return 0 };
@@ -72,8 +73,13 @@ impl Shard {
         let moved = offsets.in_topic(topic).filter_map(|(_, partition, _)| {
             let old = offsets.get(topic, partition).filter(|_| !taken.contains(&partition))?;
             (old.topic_id.is_zero() || old.topic_id == id).then(|| {
-                let offset = Some(CommittedOffset { topic_id: new_id, ..old.clone() });
-                Change { topic: Rc::clone(&to), partition, offset }
+                let mut offset = CommittedOffset { topic_id: new_id, ..old.clone() };
+                if let TopicFate::Undeleted(_, _, ends) = fate
+                    && let Some(end) = ends.get(&partition).filter(|end| **end < old.offset)
+                {
+                    (offset.offset, offset.leader_epoch) = (*end, -1);
+                }
+                Change { topic: Rc::clone(&to), partition, offset: Some(offset) }
             })
         });
         let moved: Vec<_> = moved.collect();

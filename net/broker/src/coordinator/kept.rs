@@ -9,7 +9,7 @@ use coordinator::group::TopicFate;
 use engine::ids::TopicId;
 use net_core::core::Core;
 use replication::controller::kept::{self, Deleted};
-use replication::controller::restore::Undelete;
+use replication::controller::restore::{Undelete, known_ends};
 use wire::primitives::Uuid;
 
 use super::Host;
@@ -18,7 +18,9 @@ pub(super) fn fate_of(core: &Core, id: Uuid) -> TopicFate {
     let image = core.image();
     let Some(deleted) = Deleted::of(&image, TopicId(id)) else { return TopicFate::Gone };
     match deleted.heir(&image) {
-        Some(heir) => TopicFate::Undeleted(heir.name.clone(), heir.id.0),
+        Some(heir) => {
+            TopicFate::Undeleted(heir.name.clone(), heir.id.0, known_ends(&image, heir.id))
+        }
         None if deleted.is_kept(&image, &core.config(), core.expiry_ms()) => TopicFate::Kept,
         None => TopicFate::Gone,
     }

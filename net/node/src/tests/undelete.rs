@@ -243,6 +243,28 @@ fn keep_gaps_brings_back_the_other_partitions_and_begins_a_lost_one_empty() {
     assert_eq!(with_client(&node, second), (ErrorCode::NONE, 1));
     let first = with_client(&node, async |client| produce(client, "t", 0, &["x"]).await);
     assert_eq!((first, listed(&node)), ((ErrorCode::NONE, 0), vec![]));
+    // At its old offset, the group would skip that record.
+    assert_eq!(offsets(&node), [("t".to_owned(), 0)]);
+}
+
+#[test]
+fn a_partition_in_a_failed_log_directory_is_not_given_up() {
+    let mut node = super::dir_moves::two(1);
+    let write_both = async |client: &mut Client| {
+        [produce(client, "t", 0, &["d"]).await, produce(client, "t", 1, &["d"]).await]
+    };
+    node.world.kill_disk(node.node, Path::new("/b"));
+    let failed = with_client(&node, write_both).iter().position(|it| !it.0.is_ok());
+    let failed = failed.expect("each directory has a partition");
+    wait(&node, 5);
+    delete_now(&node, "t");
+    let rejection = undelete_with_gaps(&node);
+    assert!(rejection.contains("in an offline log directory of broker"), "{rejection}");
+    node.crash(Crash::Kill);
+    node.world.revive_disk(node.node, Path::new("/b"));
+    node.boot();
+    assert_eq!(undelete(&node, "t", None), "");
+    assert_eq!(with_client(&node, write_both)[failed], (ErrorCode::NONE, 3));
 }
 
 #[test]

@@ -57,6 +57,7 @@ pub(super) fn not_kept(name: &str) -> String {
 #[derive(Default)]
 pub(super) struct Holders {
     responded: SortedSet<BrokerId>,
+    with_offline_dir: SortedSet<BrokerId>,
     replicas: SortedMap<(TopicId, i32), Vec<(BrokerId, KeptReplica)>>,
 }
 
@@ -73,7 +74,8 @@ impl Holders {
         for (broker, list) in join_all(lists).await {
             let Ok(list) = list else { continue };
             all.responded.insert(broker);
-            for it in list {
+            all.with_offline_dir.extend(list.has_offline_dir.then_some(broker));
+            for it in list.kept {
                 all.replicas
                     .entry((TopicId(it.topic_id), it.partition))
                     .or_default()
@@ -95,22 +97,28 @@ impl Holders {
             .map(|(_, replica)| replica)
     }
 
+    /// The largest replica of a partition, complete or not.
+    pub(super) fn largest(&self, topic: TopicId, index: i32) -> Option<&KeptReplica> {
+        self.replicas.get(&(topic, index))?.iter().map(|it| &it.1).max_by_key(|it| it.bytes)
+    }
+
     /// The partitions without a complete replica, each with the brokers that have a part of it.
     pub(super) fn lost(&self, topic: TopicId, layout: &[DeletedPartition]) -> Vec<LostPartition> {
         let mut lost = Vec::new();
         for (index, partition) in (0..).zip(layout) {
             if self.complete(topic, index, partition).next().is_none() {
                 let all = self.replicas.get(&(topic, index)).into_iter().flatten();
-                let holders = all.map(|it| it.0).filter(|id| partition.replicas.contains(id));
-                let holders = holders.map(|id| id.0).collect();
-                lost.push(LostPartition { index, holders, start: String::new() });
+                let parts = all.filter(|(id, _)| partition.replicas.contains(id));
+                let known_end = parts.clone().map(|(_, it)| it.committed_end).max().unwrap_or(0);
+                let holders = parts.map(|(id, _)| id.0).collect();
+                lost.push(LostPartition { index, holders, known_end, start: String::new() });
             }
         }
         lost
     }
 
     /// Why a partition would get no leader, or one that lacks records. If the operator `accepts_losses`, a lost
-    /// partition is an obstacle only while a broker that may have a part of it does not respond.
+    /// partition is an obstacle only while a broker or a log directory that may have it is offline.
     pub(super) fn obstacle(
         &self,
         task: Task<'_>,
@@ -132,11 +140,18 @@ impl Holders {
             // An election compares this many logs, because any one may have lost records unnoticed.
             let needed = partition.complete.len().min(config.min_insync_replicas as usize);
             let has_replica = self.complete(deleted.id, index, partition).next().is_some();
+            let impaired = partition.replicas.iter().filter(|id| self.with_offline_dir.contains(id));
+            let impaired: Vec<_> = impaired.map(|id| id.0).collect();
             match (has_replica, absent.is_empty()) {
                 (true, _) if partition.complete.len() - absent.len() >= needed => None,
                 (_, false) => Some(format!(
                     "partition {index} needs brokers that were in sync and do not respond; start {}",
                     words::ids(&absent)
+                )),
+                _ if !impaired.is_empty() => Some(format!(
+                    "partition {index} may be in an offline log directory of broker {}; repair that directory, \
+                     or take it out of log.dirs, and restart the broker",
+                    words::ids(&impaired)
                 )),
                 _ if accepts_losses => {
                     let absent = Some(silent(&partition.replicas)).filter(|it| !it.is_empty())?;
@@ -169,13 +184,13 @@ async fn listed_by(
     broker: BrokerId,
     request: &ManageTierRequest,
     image: &Image,
-) -> Result<Vec<KeptReplica>, Failure> {
+) -> Result<ManageTierResponse, Failure> {
     let (rt, give_up) = (&task.core.rt, task.core.rt.now() + SETTLE_TIMEOUT);
     loop {
         let response = call_part(task.core, broker, request).await?;
         Failure::check(response.error_code)?;
         if response.metadata_end >= image.provenance().end.0 {
-            return Ok(response.kept);
+            return Ok(response);
         }
         if rt.now() >= give_up {
             return Err(Failure::network("its metadata is behind"));

@@ -89,6 +89,8 @@ wire! {
         kept: Vec<KeptReplica> [0.., tag 11],
         /// With `kept`: the end of the metadata that the broker's disks agree with.
         metadata_end: i64 [0.., tag 12],
+        /// With `kept`: a log directory is offline, and may have more.
+        has_offline_dir: bool [0.., tag 13],
     }
 
     /// A deleted topic that the disks or the store still have.

@@ -57,6 +57,8 @@ wire! {
         index: i32,
         /// The brokers that have a part of it.
         holders: Vec<i32>,
+        /// An offset that what is left of it is known to reach.
+        known_end: i64,
         /// As in [`RestoredPartition`].
         start: String,
     }

@@ -35,6 +35,18 @@ pub fn is_lost(image: &Image, topic: TopicId, partition: PartitionId) -> bool {
     image.configs().value(&resource(), &key_of_loss(topic, partition)).is_some()
 }
 
+/// For each [lost](is_lost) partition, an offset that it had reached at the undelete. A group that went on from a later
+/// one could skip new records.
+#[must_use]
+pub fn known_ends(image: &Image, topic: TopicId) -> SortedMap<i32, i64> {
+    let prefix = format!("{topic}{LOST}");
+    let notes = image.configs().get(&resource()).map(|it| it.range(prefix.clone()..));
+    let ends = notes.into_iter().flatten().map_while(|(key, value)| {
+        Some((key.strip_prefix(&prefix)?.parse().ok()?, value.parse().unwrap_or(0)))
+    });
+    ends.collect()
+}
+
 impl Controller {
     pub(super) fn inherit_topic(
         &self,
@@ -80,7 +92,7 @@ impl Controller {
                 if old.replicas.is_empty() {
                     old.replicas = self.place_one(turn, factor)?;
                 }
-                records.push(note(key_of_loss(id, index), Some(true.to_string())));
+                records.push(note(key_of_loss(id, index), Some(lost.known_end.to_string())));
                 records.extend(start_notes(id, index, &lost.start));
             }
             let partition = self
@@ -151,9 +163,11 @@ fn key(topic: TopicId) -> String {
 }
 
 fn key_of_loss(topic: TopicId, partition: PartitionId) -> String {
-    format!("{topic}.lost.{partition}")
+    format!("{topic}{LOST}{partition}")
 }
 
 fn reject<T>(text: String) -> Result<T, Rejection> {
     Err(Rejection::new(ErrorKind::InvalidRequest, text))
 }
+
+const LOST: &str = ".lost.";

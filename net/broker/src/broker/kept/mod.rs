@@ -236,7 +236,9 @@ pub async fn list(core: &BrokerCore, only: &str) -> ManageTierResponse {
             }
         }
     }
-    ManageTierResponse { is_done: true, kept, metadata_end, ..ManageTierResponse::default() }
+    let has_offline_dir = !core.node.other_dirs.offline.is_empty()
+        || core.dirs.iter().any(|dir| dir.failure().is_some());
+    ManageTierResponse { is_done: true, kept, metadata_end, has_offline_dir, ..Default::default() }
 }
 
 /// The logs that one core syncs and renames at a time.

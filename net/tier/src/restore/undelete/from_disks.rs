@@ -254,9 +254,8 @@ fn describe(
         offsets: 0,
     };
     for (index, partition) in (0..).zip(layout) {
-        if let Some(it) =
-            holders.complete(source, index, partition).max_by_key(|it| it.committed_end)
-        {
+        let best = holders.complete(source, index, partition).max_by_key(|it| it.committed_end);
+        if let Some(it) = best.or_else(|| holders.largest(source, index)) {
             topic.bytes += it.bytes;
             topic.offsets += (it.committed_end - it.log_start).max(0);
         }

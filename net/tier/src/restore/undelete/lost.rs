@@ -28,6 +28,7 @@ pub(super) async fn start_from_store(
     for it in lost {
         if let Some(log) = logs.remove(&it.index).filter(|log| !log.segments.is_empty()) {
             it.start = log.start.to_text();
+            it.known_end = it.known_end.max(log.start.offsets().end);
             segments.extend(log.segments.into_iter().map(|segment| (it.index, segment)));
         }
     }
@@ -48,8 +49,8 @@ pub(super) fn remains(lost: &LostPartition) -> String {
 
 pub(super) fn report(task: Task<'_>, topic: &str, index: i32, remains: &str) {
     let text = format!(
-        "no broker has kept {topic}-{index} completely, so it {remains}. New records may get offsets that its \
-         groups have passed, so check their offsets before producers write to it"
+        "no broker has kept {topic}-{index} completely, so it {remains}. Its groups are set back so that they skip no new \
+         records, and may read old ones again"
     );
     task.report.problem("lost_partition", text);
 }

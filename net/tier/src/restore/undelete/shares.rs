@@ -29,6 +29,7 @@ pub(super) async fn restore(
     let failed = |why: Failure| format!("cannot read the offsets of the share groups: {why}");
     let (partitions, mut found) =
         (i32::try_from(deleted.partitions).unwrap_or(i32::MAX), Vec::new());
+    let ends = replication::controller::restore::known_ends(&task.core.image(), heir);
     for group_id in persist(task, async || share_groups(task).await).await.map_err(failed)? {
         let starts = async |topic| {
             persist(task, async || starts(task, &group_id, topic, partitions).await)
@@ -38,6 +39,11 @@ pub(super) async fn restore(
         let mut old = starts(deleted.id).await?;
         if old.is_empty() {
             continue;
+        }
+        for (partition, end) in &ends {
+            if let Some(start) = old.get_mut(partition) {
+                *start = (*start).min(*end);
+            }
         }
         // An earlier attempt may have restored the group, which may have gone on since.
         let new = starts(heir).await?;
