@@ -353,7 +353,9 @@ fn a_partition_that_cannot_be_opened_can_be_deleted() {
         assert_eq!(create(&rt, addr, "t", 1).await, ErrorCode::NONE);
         rt.sleep(Duration::from_secs(5)).await;
     });
-    assert_eq!(partitions(&node), ["__cluster_metadata-0", "t-0"]);
+    let found = partitions(&node);
+    assert_eq!(found[..2], ["__cluster_metadata-0", "t-0"]);
+    assert!(matches!(&found[2..], [old] if old.starts_with("t-0.kept")), "{found:?}");
     assert!(node.stop().iter().all(Result::is_ok));
     node.boot();
     assert_eq!(node.ready().expect("it serves").partitions, (1, 0));
