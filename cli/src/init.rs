@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use commands::args::ServeArgs;
 use commands::output::tell;
+use net_node::init::Membership;
 
 use crate::loggers::Levels;
 
@@ -41,10 +42,11 @@ pub(crate) fn run(InitArgs { config, data, listen, mut set }: InitArgs) -> ExitC
     };
     Levels::start(config.log_format, config.log_level);
     match net_node::init::run(&config) {
-        Ok(id) => {
+        Ok(Membership { cluster_id, is_new }) => {
+            let did = if is_new { "Began the new" } else { "Rejoined the running" };
             println!(
-                "This node belongs to the cluster {id}. Start it, and every other node, with \
-                 `odradek serve --join` and the addresses of other nodes."
+                "{did} cluster {cluster_id}. Do not run this command again, here or on another \
+                 node. Start every node with `odradek serve --join` and the addresses of others."
             );
             ExitCode::SUCCESS
         }

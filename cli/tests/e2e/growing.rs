@@ -176,7 +176,7 @@ fn one_node_becomes_three_and_survives_new_disks() {
     assert_eq!(at(&one, read, "").expect_success(), "before\n");
     let too_early = run(&grow[0]);
     assert_eq!(too_early.status.code(), Some(2));
-    assert!(too_early.err.contains("restart it with --cluster") && !site.data(2).exists());
+    assert!(too_early.err.contains("run `odradek init` there") && !site.data(2).exists());
     lone.stop();
 
     assert_eq!(site.init(), Some(0));
@@ -234,14 +234,16 @@ fn a_first_node_that_has_lost_its_disk_begins_no_second_cluster() {
     let site = Site::new();
     let start = site.commands("Start").remove(1);
     assert_eq!([site.init(), site.init()], [Some(0), Some(3)]);
-    let first = site.serve(&start);
-    // The slip of a script that runs `init` on every machine.
+    // The slip of a script that runs `init` on every machine, and then starts them together.
     let on_second = |it: &String| it.replace("data1", "data2").replace(".53.1:", ".53.2:");
     let mut init: Vec<_> = site.commands("Start")[0].iter().map(on_second).collect();
     init.extend(["--set", "odradek.cluster.listen.ms=0"].map(str::to_owned));
-    site.spawn(&init).prints("This node belongs to the cluster", 1);
-    site.spawn(&site.commands("Grow")[0]).prints("clusters cannot be merged", 1);
-    first.stop();
+    site.spawn(&init).prints("Began the new cluster", 1);
+    let both = [&start, &site.commands("Grow")[0]].map(|command| site.spawn(command));
+    eventually("one of the two clusters stops", LIMIT, || {
+        both.iter().any(|it| it.said().contains("clusters cannot be merged")).then_some(())
+    });
+    drop(both);
     fs::remove_dir_all(site.data(1)).expect("it is there");
     let emptied = site.spawn(&start);
     emptied.prints("waiting to join the cluster", 1);

@@ -14,14 +14,22 @@ use net_metadata::dirs::controllers::{CONTROLLERS_FILE, encode};
 use crate::boot::{self, BootError, Handle};
 use crate::serve::{ServeError, run_once};
 
+/// The cluster that the node belongs to now.
+#[derive(Debug)]
+pub struct Membership {
+    pub cluster_id: String,
+    /// False if the node's former cluster has called it, and it has joined that one.
+    pub is_new: bool,
+}
+
 /// Runs a node that has `odradek.cluster` until it serves, stops it, and marks its directories as those of a member.
-/// Returns the cluster's id.
 ///
 /// # Errors
 /// If the directories are a member's already, or the node cannot start or stop.
-pub fn run(config: &Config) -> Result<String, ServeError> {
+pub fn run(config: &Config) -> Result<Membership, ServeError> {
     let mismatch = |why| ServeError::Boot(BootError::Mismatch(why));
-    if let Some(dir) = config.log_dirs().iter().find(|it| it.join(CONTROLLERS_FILE).exists()) {
+    let of_member = || config.log_dirs().iter().find(|it| it.join(CONTROLLERS_FILE).exists());
+    if let Some(dir) = of_member() {
         let dir = dir.display();
         return Err(mismatch(format!(
             "{dir} belongs to a cluster already; start the node with `odradek serve --join`"
@@ -37,20 +45,17 @@ pub fn run(config: &Config) -> Result<String, ServeError> {
         handle.get_or_init(|| own);
         starts
     })?;
-    for dir in config.log_dirs() {
+    let is_new = of_member().is_none();
+    for dir in config.log_dirs().iter().filter(|_| is_new) {
         mark(dir)
             .map_err(|error| mismatch(format!("cannot write in {}: {error}", dir.display())))?;
     }
-    Ok(cluster_id.get().cloned().unwrap_or_default())
+    Ok(Membership { cluster_id: cluster_id.get().cloned().unwrap_or_default(), is_new })
 }
 
 /// Without the file, `--join` would take the node for a single one that must not serve in place of the cluster.
 fn mark(dir: &Path) -> io::Result<()> {
-    let mut file = match File::create_new(dir.join(CONTROLLERS_FILE)) {
-        // The node's former cluster has called it, and it has joined that one.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
-        file => file?,
-    };
+    let mut file = File::create_new(dir.join(CONTROLLERS_FILE))?;
     file.write_all(encode(&[]).as_bytes())?;
     file.sync_all()?;
     File::open(dir)?.sync_all()

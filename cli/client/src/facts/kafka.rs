@@ -34,7 +34,8 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
 pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
     ensure!(
         conn.version::<MetadataRequest<'_>>().is_ok(),
-        "this is a controller of Kafka; name a broker with --bootstrap-server"
+        "this is a controller of Kafka, or an empty node that waits to join; name a broker with \
+         --bootstrap-server"
     );
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
     let response: MetadataResponse<'_> = conn.call(&request)?;

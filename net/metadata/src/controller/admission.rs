@@ -28,7 +28,7 @@ impl Serve<ControllerCore> for ListControllers {
             // A node that has just begun a cluster may not have written the note yet.
             let is_noted = replica.committed(|loader| Note::Joinable.is_set(loader.image()));
             if !is_noted && !core.node.config.is_joinable() {
-                let why = "that node takes no others; restart it with --cluster, or stop it and run `odradek init` there";
+                let why = "that node takes no others; stop it, and run `odradek init` there";
                 return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
             }
             // Otherwise the active controller would send the new node away for good.

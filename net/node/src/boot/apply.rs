@@ -158,6 +158,14 @@ impl<'a> Application<'a> {
 
     /// The first response of a join address that names its cluster.
     pub(super) async fn look_up(&self) -> Result<(Endpoint, JoinClusterOutcome), Setback> {
+        self.look_up_other_than(None).await
+    }
+
+    /// Like [`Self::look_up`], but passes over the nodes of the cluster `own`.
+    pub(super) async fn look_up_other_than(
+        &self,
+        own: Option<&str>,
+    ) -> Result<(Endpoint, JoinClusterOutcome), Setback> {
         let send_request = |via: Endpoint| async move {
             let anyone = Peer::anyone(via.clone());
             let sent = member::send(&self.brokers, &anyone, None, &Applicant::default()).await;
@@ -185,6 +193,7 @@ impl<'a> Application<'a> {
         let mut setbacks = Vec::new();
         while let Some(outcome) = requested.next().await {
             match outcome {
+                Ok((_, welcome)) if own == Some(&welcome.cluster_id) => {}
                 Ok(found) => return Ok(found),
                 Err(setback) => setbacks.push(setback),
             }
@@ -347,7 +356,8 @@ impl Waiting<'_> {
 fn no_response(error: &PeerError) -> Setback {
     match error {
         PeerError::Unreachable { .. } | PeerError::Silent { .. } => Setback::Nobody(format!(
-            "{error}; --join needs the address at which clients reach a running node"
+            "{error}; --join needs the address at which clients reach a running node, and a new \
+             cluster needs `odradek init` on its first node"
         )),
         PeerError::Protocol { endpoint, error: ClientError::Length { announced, .. } }
             if announced.to_be_bytes() == *b"HTTP" =>

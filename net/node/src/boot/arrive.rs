@@ -7,14 +7,17 @@
 //! | have neither | [applies](super::apply) for an id, or [begins a cluster](super::founding) |
 
 use std::pin::pin;
+use std::rc::Rc;
 use std::time::Duration;
 
+use api_data::ApiCore;
 use config::Config;
 use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties};
 use engine::rt::{Listener, Rt};
 use futures_util::future::{Either, select};
 use net_core::peer::Endpoint;
 use net_metadata::dirs::{METADATA_TOPIC, controllers, metadata};
+use net_metadata::quorum::MetadataReplica;
 
 use super::apply::{self, Application};
 use super::{BootError, Purpose};
@@ -137,12 +140,27 @@ async fn check_cluster(
             );
             return Ok(Vec::new());
         }
-        return Err(BootError::Mismatch(format!(
-            "{via} belongs to cluster {other}, but the log directories belong to cluster {own} \
-             (meta.properties), and clusters cannot be merged; join with empty directories, or \
-             leave --join out"
-        )));
+        return Err(not_merged(&via, other, own));
     }
+}
+
+/// Stops a lone node that has only `--join` if a join address belongs to another cluster. Nodes that start together
+/// do not see each other before they serve. Afterwards, the later of any two sees the earlier one.
+pub(super) async fn stop_if_second(core: Rc<ApiCore>, replica: Rc<MetadataReplica>) {
+    let own = &core.node.cluster_id;
+    if let Ok(application) = Application::new(&core.rt, &core.node.config).await
+        && let Ok((via, welcome)) = application.look_up_other_than(Some(own)).await
+    {
+        replica.stop_node(not_merged(&via, &welcome.cluster_id, own));
+    }
+}
+
+fn not_merged(via: &Endpoint, other: &str, own: &str) -> BootError {
+    BootError::Mismatch(format!(
+        "{via} belongs to cluster {other}, but the log directories belong to cluster {own} \
+         (meta.properties), and clusters cannot be merged; join with empty directories, or \
+         leave --join out"
+    ))
 }
 
 /// How long a join address may delay a node that knows its cluster.

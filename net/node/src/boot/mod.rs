@@ -303,6 +303,10 @@ async fn serve(
     if core.node.config.is_joinable() {
         let keeping = member::run(Rc::clone(&core.controller), Rc::clone(&roles.replica));
         core.rt.spawn("member", keeping).detach();
+        if core.node.config.is_only_controller() && !core.node.config.odradek_cluster {
+            let check = arrive::stop_if_second(Rc::clone(core), Rc::clone(&roles.replica));
+            core.rt.spawn("second cluster", check).detach();
+        }
     }
     if core.node.has_certificates() {
         core.rt.spawn("certificates", renew(Rc::clone(core))).detach();

@@ -529,7 +529,7 @@ fn a_node_that_cannot_join_says_why_and_uses_up_no_id() {
     let brief = "initial.broker.registration.timeout.ms=5000";
     let unreachable = format!("advertised.listeners=PLAINTEXT://{}", machines.addr(3));
     let cases: [(&[&str], ExitCode, &str); 6] = [
-        (&[&lone], ExitCode::Usage, "restart it with --cluster"),
+        (&[&lone], ExitCode::Usage, "run `odradek init` there"),
         (&[&first, "advertised.listeners=PLAINTEXT://localhost:1"], ExitCode::Usage, "loopback"),
         (&[&first, "cluster.id=other"], ExitCode::Data, "another cluster than other"),
         (&[&first, "node.id=1", brief], ExitCode::Failed, "is still alive"),

@@ -32,7 +32,10 @@ pub(super) fn run(dir: &Directory, step: CaStep) -> Result<()> {
             );
         }
         CaStep::Switch => {
-            ensure!(has_next, "there is no new CA; run `{command} add` first");
+            ensure!(
+                has_next,
+                "there is no new CA; run `{command} add` first, or `{command} drop` if you have switched already"
+            );
             let next = Authority::read(&dir.path, NEXT_KEY)?;
             check_brokers(dir, &next, &trusted, &format!("copy {shown} to it"))?;
             let mut file = dir.admin()?;
