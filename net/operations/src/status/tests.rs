@@ -15,7 +15,7 @@ use engine::error::LogError;
 use wire::msg::describe_facts::{
     CertificateFacts, CommitFacts, DifferenceFacts, DirFacts, FollowerFacts, GroupFacts,
     IgnoredSettings, MemberFacts, PartitionFacts, QuorumFacts, QuorumMember, RegisteredNode,
-    ReplicaFacts, TierFacts, TopicFacts, cause, hold, section,
+    ReplicaFacts, TierFacts, TopicFacts, cause, hold, replica_cause, section,
 };
 use wire::primitives::Uuid;
 
@@ -586,7 +586,12 @@ fn the_only_replica_on_a_hung_disk_needs_a_restart_and_no_election() {
     let partition = &mut survey.cluster.topics[0].partitions[0];
     (partition.leader, partition.isr, partition.elr) = (-1, vec![], vec![1]);
     let error = Some("/b hangs: a file operation has not returned".to_owned());
-    let failed = ReplicaFacts { topic: "orders".into(), error, ..Default::default() };
+    let failed = ReplicaFacts {
+        topic: "orders".into(),
+        error,
+        cause: replica_cause::STOPPED,
+        ..Default::default()
+    };
     facts_of(&mut survey, 1).replicas.push(failed);
     let status = judge(&survey);
     assert_eq!(kinds(&status), ["offline", "replica-failed"]);
@@ -600,12 +605,18 @@ fn a_log_that_has_failed_on_a_full_disk_needs_a_restart() {
     let failed = LogError::Failed { log: "orders-0".into(), reason: full.into() }.to_string();
     let rejects = "it rejects writes for lack of space, inodes or file descriptors".to_owned();
     let retries = "the broker retries";
-    for (error, remedy) in
-        [(full.to_owned(), retries), (rejects, retries), (failed, "restart the broker")]
-    {
+    for (error, cause, remedy) in [
+        (full.to_owned(), replica_cause::DISK_FULL, retries),
+        (rejects, replica_cause::UNWRITABLE, retries),
+        (failed, replica_cause::STOPPED_ON_FULL_DISK, "restart the broker"),
+    ] {
         let mut survey = healthy();
-        let replica =
-            ReplicaFacts { topic: "orders".into(), error: Some(error), ..Default::default() };
+        let replica = ReplicaFacts {
+            topic: "orders".into(),
+            error: Some(error),
+            cause,
+            ..Default::default()
+        };
         facts_of(&mut survey, 2).replicas.push(replica);
         let status = judge(&survey);
         assert!(status.problems.iter().any(|it| it.fix.ends_with(remedy)), "{remedy}");

@@ -60,8 +60,7 @@ fn what_a_node_or_a_core_does_not_report_is_unknown() {
     let shown = nodes(&survey, &[]);
     assert_eq!(shown.iter().map(Node::is_known).collect::<Vec<_>>(), [true, false, false, false]);
     let text = screen::lines(&shown, None).join("\n");
-    for part in ["Node 2 runs Apache Kafka or an older", "Node 3 refuses", "core does not respond"]
-    {
+    for part in ["Node 2 runs Apache Kafka, which", "Node 3 refuses", "core does not respond"] {
         assert!(text.contains(part), "{text}");
     }
     let json = json::of(&shown);
