@@ -19,7 +19,7 @@ use crate::args::{Acks, Codec, ProduceArgs};
 
 /// Sends every line of the input as a record.
 pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
-    let input: Box<dyn BufRead + Send> = match &args.file {
+    let mut input: Box<dyn BufRead + Send> = match &args.file {
         Some(path) => {
             let file =
                 File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -50,6 +50,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
     let mut cluster = args.bootstrap.connect()?;
     // First, so that a misspelt name creates no topic.
     let encoding = encoding(args, cluster.access())?;
+    if null.is_some() && encoding.is_none() {
+        reject_byte_order_mark(input.fill_buf().context("cannot read the input")?)?;
+    }
     create_if_missing(&mut cluster, &args.topic)?;
     let mut producer = Producer::new(cluster, &args.topic, options)?;
     if null.is_some() {
@@ -65,6 +68,17 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
     }
     if args.progress {
         eprintln!("\r{} sent", count(producer.records_sent(), "record", "records"));
+    }
+    Ok(())
+}
+
+/// The mark would become part of the first key, whose records the tombstone would then miss.
+fn reject_byte_order_mark(start: &[u8]) -> Result<()> {
+    if matches!(start, [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        bail!(
+            "nothing was sent: the input begins with a byte order mark, so --null-marker would delete the \
+             wrong keys; save it as UTF-8 without the mark"
+        );
     }
     Ok(())
 }
@@ -125,3 +139,17 @@ fn separator(text: &str) -> Result<Vec<u8>> {
 
 /// How long a record waits for others before it is sent.
 const LINGER: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+mod tests {
+    use super::reject_byte_order_mark;
+
+    #[test]
+    fn keys_to_delete_may_not_begin_with_a_byte_order_mark() {
+        let inputs: [&[u8]; 5] = [b"\xef\xbb\xbfk", b"\xff\xfek\0", b"\xfe\xff\0k", b"k", b""];
+        assert_eq!(
+            inputs.map(|it| reject_byte_order_mark(it).is_ok()),
+            [false, false, false, true, true]
+        );
+    }
+}
