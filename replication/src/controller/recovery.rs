@@ -170,6 +170,8 @@ impl Controller {
                     }
                     continue;
                 }
+                // Every undeleted partition waits for its reports. The command says so if that lasts.
+                Verdict::Wait if Undelete::of(&self.image, key.topic).is_some() => continue,
                 Verdict::Wait => {
                     let waits = if candidates(partition).is_empty() {
                         &mut stranded

@@ -87,7 +87,8 @@ pub(super) async fn run(
         false => format!("the deleted topic {old} as topic {}", new.name),
     };
     if task.request.is_dry_run {
-        return Ok(format!("Would bring back {what}. Nothing was changed."));
+        let except = if report.has_problems() { ", except for what is reported" } else { "" };
+        return Ok(format!("Would bring back {what}{except}. Nothing was changed."));
     }
     let steps = async {
         if !is_created {
