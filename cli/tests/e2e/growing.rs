@@ -371,7 +371,7 @@ fn dev_gives_each_node_a_registry() {
 fn a_vote_that_is_lost_with_a_disk_is_reported_and_given_back() {
     let (first, controller) = Broker::with_controller(&[]);
     let server = first.address();
-    at(server, "topic create single", "").expect_success();
+    at(server, "topic create single --replication-factor 1", "").expect_success();
     let ports = [(); 2].map(|()| (broker::free_port(), broker::free_port()));
     let start = |id: usize| {
         let (port, next) = ports[id - 2];

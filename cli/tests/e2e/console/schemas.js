@@ -18,7 +18,7 @@ async function deadLetters({ page, open, api, shot, cli, assert, until }) {
 }
 
 module.exports = async (tools) => {
-  const { page, open, shot, cli, assert } = tools;
+  const { page, open, shot, cli, assert, until } = tools;
   const register = (subject, name, fields, ...options) =>
     cli.input(JSON.stringify({ type: "record", name, fields }), "schema", "register", subject, "-", "--format", "avro", ...options);
   const order = (...fields) => register(SUBJECT, "Order", fields, "--reference", `Customer=${SHARED}:1`);
@@ -53,6 +53,8 @@ module.exports = async (tools) => {
   assert.match(await page.locator("#subjects tr", { hasText: SUBJECT }).innerText(), /AVRO\s+2\s+\d+\s+live/);
   await shot("schemas");
   await follow(SUBJECT, /-value$/);
+  // The link appears once the console's snapshot of the cluster has the topic.
+  await until(() => page.reload().then(() => page.getByRole("link", { name: TOPIC, exact: true }).count()));
   await follow(TOPIC, `**/topics/${TOPIC}`);
   await follow(SUBJECT, /-value$/);
   await follow("Compare 1 and 2", /diff/);

@@ -68,7 +68,7 @@ impl Broker {
     }
 
     fn begin(home: TempDir, settings: &[&str], namespace: Option<String>) -> Self {
-        let mut broker = Self::stopped(home, "127.0.0.1:0", settings);
+        let mut broker = Self::stopped(home, &free_address(), settings);
         broker.namespace = namespace;
         broker.restart();
         broker
@@ -104,7 +104,7 @@ impl Broker {
         settings: &[&str],
         variables: &[(&'static str, PathBuf)],
     ) -> Self {
-        let mut broker = Self::stopped(home, "127.0.0.1:0", settings);
+        let mut broker = Self::stopped(home, &free_address(), settings);
         broker.variables = variables.to_vec();
         broker.restart();
         broker
@@ -112,7 +112,7 @@ impl Broker {
 
     /// Starts a node with another release's binary.
     pub(crate) fn of_release(program: &Path, settings: &[&str]) -> Self {
-        let mut broker = Self::stopped(home(), "127.0.0.1:0", settings);
+        let mut broker = Self::stopped(home(), &free_address(), settings);
         broker.program = Some(program.to_owned());
         broker.restart();
         broker
@@ -136,7 +136,7 @@ impl Broker {
 
     /// Like `with_controller`, in a prepared home directory.
     pub(crate) fn with_controller_on(home: TempDir, settings: &[&str]) -> (Self, String) {
-        let (port, controller) = (free_port(), format!("127.0.0.1:{}", free_port()));
+        let (port, controller) = (free_port(), free_address());
         let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{controller}");
         let own = [&*listeners, "controller.listener.names=CONTROLLER"];
         (Self::on(home, &[&own, settings].concat()), controller)
@@ -325,6 +325,10 @@ pub(crate) fn free_port() -> u16 {
             return port;
         }
     }
+}
+
+fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
 }
 
 /// Whether this process owns the 100 ports around `port`. Another test process would otherwise take the port
