@@ -10,7 +10,7 @@ use crate::support::client::{self, Record, consume, produce};
 use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::needs::is_slow_run;
+use crate::support::needs::{is_left_to_slow_run, is_slow_run};
 
 /// The leaders of a topic's partitions according to this broker; −1 means no leader.
 fn leaders(address: &str, topic: &str) -> Vec<i32> {
@@ -76,8 +76,12 @@ fn a_kafka_broker_joins_serves_leaves_and_is_missed() {
     assert_led_by(broker.address(), "shared", &[1, 2], LIMIT);
 }
 
+/// Its short form is `a_kafka_broker_joins_serves_leaves_and_is_missed`.
 #[test]
 fn controllers_elect_another_when_the_active_one_is_killed() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     let ports = [(); 3].map(|()| broker::free_port());
     let voters = (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}"));

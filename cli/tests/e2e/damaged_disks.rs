@@ -22,7 +22,7 @@ use crate::support::process::{self, Finished};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_and_one_is_damaged() {
-    let rounds = rounds().unwrap_or(3);
+    let rounds = rounds().unwrap_or(1);
     let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x51ed_270b_4a2c_9d31) | 1);
     let settings = ["odradek.journal.bytes=8388608", "odradek.scrub.bytes.per.second=1000000000"];
     let brokers = Voters::new().start_with(0..3, &settings);

@@ -15,10 +15,15 @@ use crate::quorum::{CLUSTER, LIMIT, Voters, voters};
 use crate::support::broker::{Broker, free_port};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::raw::{self, Bytes, Met};
 
+/// Its short form is `the_active_controller_is_killed_while_it_leads_partitions`.
 #[test]
 fn the_active_one_of_three_separate_controllers_is_killed() {
+    if rounds().is_none() && is_left_to_slow_run() {
+        return;
+    }
     let quorum = Voters::new();
     let start = |role: &str, id: usize, listener: String| {
         Broker::own(&[

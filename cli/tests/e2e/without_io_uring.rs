@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::admin_port::get;
 use crate::support::broker::{Broker, data_of, home, serve};
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::process::run;
 use crate::support::seccomp::{is_blocked_for_all, with_blocked};
 
@@ -80,8 +81,12 @@ fn nothing_acknowledged_is_lost_or_doubled_by_kill_nine() {
     blocked(crate::kill_nine::nothing_acknowledged_is_lost_or_doubled);
 }
 
+/// Its short form is `nothing_acknowledged_is_lost_or_doubled_by_kill_nine`.
 #[test]
 fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
+    if is_left_to_slow_run() {
+        return;
+    }
     blocked(crate::kill_brokers::nothing_acknowledged_is_lost_when_brokers_are_killed);
 }
 

@@ -12,6 +12,7 @@ use crate::support::broker::{Broker, binary, free_port, home};
 use crate::support::client::LIMIT;
 use crate::support::eventually;
 use crate::support::java::Java;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::process::{self, Finished, Running};
 
 /// The first word is the name by which the binary is called, as through a link.
@@ -170,8 +171,12 @@ fn a_stopped_broker_is_listed_until_it_is_unregistered() {
     shows(0);
 }
 
+/// Its short form is `walkthrough::both_print_the_same_of_everything_else`.
 #[test]
 fn the_output_is_that_of_kafkas_scripts() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::newest() else { return };
     let (broker, controller) = Broker::with_controller(&[]);
     let server = format!("--bootstrap-server {}", broker.address());

@@ -9,7 +9,7 @@ use super::{AS_ADMIN, COMMON, Console, LIMIT, LOGINS, odradek};
 use crate::support::broker::{self, Broker, free_port};
 use crate::support::client::consumer;
 use crate::support::eventually;
-use crate::support::needs::Need;
+use crate::support::needs::{Need, is_left_to_slow_run};
 
 const HIDDEN_TOPIC: &str = "hr-salaries";
 const HIDDEN_GROUP: &str = "hr-payroll";
@@ -211,8 +211,12 @@ fn no_route_reveals_hidden_names_if_acls_deny_by_default() {
     assert_eq!(["alice", "bob"].map(|it| as_user(&console, it).get("/map").0), [200, 403]);
 }
 
+/// Its short form is `no_route_reveals_hidden_names_if_acls_deny_by_default`.
 #[test]
 fn no_route_reveals_hidden_names_if_acls_allow_by_default() {
+    if is_left_to_slow_run() {
+        return;
+    }
     if Need::Curl.is_missing() {
         return;
     }

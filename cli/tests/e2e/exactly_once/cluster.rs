@@ -82,8 +82,13 @@ fn transactions_over_several_brokers_are_whole_also_when_one_is_killed() {
 
 /// Our broker and Kafka's each verify partitions with the other's coordinator, and write its
 /// markers.
+///
+/// Its short form is `transactions_over_several_brokers_are_whole_also_when_one_is_killed`.
 #[test]
 fn transactions_span_our_broker_and_apache_kafkas() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     let (first, controller) = Broker::with_controller(&["node.id=1"]);
     let (home, voters) = (home(), format!("1@{controller}"));

@@ -10,6 +10,7 @@ use wire::schema::WireVersion;
 
 use self::well_formed::Rng;
 use super::witness::Witness;
+use crate::support::needs::is_slow_run;
 use crate::support::raw::{self, Bytes, LIMIT, Met};
 
 #[path = "../../../../net/wire/tests/support/mod.rs"]
@@ -51,7 +52,7 @@ fn bodies() -> Vec<(&'static str, Vec<u8>)> {
         ("an endless varint", vec![0x80; 64]),
     ];
     // The same counts after a few zero bytes that the decoder must read first.
-    for prefix in 1..12 {
+    for prefix in (1..12).step_by(if is_slow_run() { 1 } else { 4 }) {
         bodies.push(("zeros, then a count", [&vec![0; prefix], &count_max[..]].concat()));
         bodies.push(("zeros, then compact", [&vec![0; prefix], &uvarint_max[..]].concat()));
         bodies.push(("nulls, then a count", [&vec![0xff; prefix], &count_max[..]].concat()));

@@ -7,12 +7,17 @@ use super::Programs;
 use crate::support::client::{
     self, LIMIT, Record, assert_drained, assign, config, consumer, create_topic, produce, take,
 };
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::{eventually, unique};
 
 const TOOL: &str = "org.apache.kafka.tools.TransactionsCommand";
 
+/// Its short form is `exactly_once::kafka_streams_counts_right_though_it_and_the_broker_are_killed`.
 #[test]
 fn a_topic_is_copied_exactly_once() {
+    if is_left_to_slow_run() {
+        return;
+    }
     const EACH: usize = 300;
     let Some(programs) = Programs::start() else { return };
     let from = unique("java-copied");

@@ -138,8 +138,12 @@ fn each_record_is_taken_once_over_rebalances() {
     }
 }
 
+/// Its short form is `each_record_is_taken_once_over_rebalances`.
 #[test]
 fn members_change_over_to_the_other_protocol_one_by_one() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(programs) = Programs::with(&QUICK_HEARTBEATS) else { return };
     let way_back = is_slow_run().then_some(("consumer", "classic"));
     for (from, to) in [("classic", "consumer")].into_iter().chain(way_back) {

@@ -199,7 +199,7 @@ fn is_at_rest() -> bool {
 
 #[test]
 fn a_joined_broker_gets_its_share_despite_crashes_and_the_cluster_comes_to_rest() {
-    for seed in 0..3 {
+    for seed in 0..if std::env::var_os("ODRADEK_SLOW").is_some() { 3 } else { 1 } {
         let settings =
             &["odradek.balance.bytes.per.second=8192", "odradek.balance.interval.ms=2000"];
         share_under_crashes(Cluster::start(seed, settings), seed as usize);

@@ -294,7 +294,8 @@ impl Client {
 
 #[test]
 fn whatever_members_do_no_partition_is_with_two() {
-    for_seeds(600, |seed| {
+    let seeds = if std::env::var_os("ODRADEK_SLOW").is_some() { 600 } else { 150 };
+    for_seeds(seeds, |seed| {
         let mut run = Run::new(seed);
         (0..300).for_each(|_| run.step());
         run.calm();

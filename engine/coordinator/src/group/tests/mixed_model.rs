@@ -477,7 +477,8 @@ fn owning_subscription(has: &SortedSet<i32>) -> Vec<u8> {
 
 #[test]
 fn whatever_members_of_both_protocols_do_the_group_keeps_its_promises() {
-    for_seeds(600, |seed| {
+    let seeds = if std::env::var_os("ODRADEK_SLOW").is_some() { 600 } else { 150 };
+    for_seeds(seeds, |seed| {
         let mut run = Run::new(seed);
         (0..400).for_each(|_| run.step());
         run.calm();
