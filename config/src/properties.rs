@@ -49,7 +49,7 @@ pub struct WrongLine {
     why: String,
 }
 
-/// Like [`parse`], but rejects a file that does not begin with a setting. Java takes any file for
+/// Like [`parse`], but rejects a file that holds no settings. Java takes any file for
 /// properties, which would give an error for each line, and might print a private key.
 pub fn parse_settings(bytes: &[u8]) -> Result<Vec<Property>, WrongLine> {
     let text = text::decode_java(bytes);
@@ -57,17 +57,26 @@ pub fn parse_settings(bytes: &[u8]) -> Result<Vec<Property>, WrongLine> {
         .map_err(|it| WrongLine { line: it.line, why: NO_SETTING.to_owned() })?;
     let mut lines = (1..).zip(text.lines().map(str::trim));
     let first = lines.find(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
-    if let Some((line, _)) = first.filter(|(_, line)| !is_setting(line)) {
+    // A file that other programs share may begin with a key of theirs.
+    if let Some((line, first)) = first
+        && marks(first) < 2
+        && !lines.any(|(_, line)| marks(line) == 3)
+    {
         return Err(WrongLine { line, why: NO_SETTING.to_owned() });
     }
     parse(bytes).map_err(|it| WrongLine { line: it.line, why: it.to_string() })
 }
 
-/// Kafka's keys begin with a small letter, and any separator may follow them. Other names need `=` or `:`.
-fn is_setting(line: &str) -> bool {
-    let is_name = |key: &str| key.chars().all(|it| it.is_alphanumeric() || "._-".contains(it));
-    line.starts_with(|first: char| first.is_ascii_lowercase())
-        || line.split_once(['=', ':']).is_some_and(|(key, _)| is_name(key.trim_end()))
+/// How many marks of Kafka's settings a line has: a key without capitals, a dot in it, and `=` or `:` after it.
+fn marks(line: &str) -> usize {
+    let rest = line.trim_start_matches(|it: char| it.is_alphanumeric() || "._-".contains(it));
+    let key = &line[..line.len() - rest.len()];
+    if !key.starts_with(char::is_alphabetic) {
+        return 0;
+    }
+    usize::from(!key.contains(char::is_uppercase))
+        + usize::from(key.contains('.'))
+        + usize::from(rest.trim_start().starts_with(['=', ':']))
 }
 
 const NO_SETTING: &str = "this is no setting; name a properties file, which is text in UTF-8 or \
@@ -265,11 +274,22 @@ mod tests {
             (b"\xfe\xed\xfe\xed", 1),
             (b"\n-----BEGIN PRIVATE KEY-----\nzebra7", 2),
             (b"# users\nKafkaClient {", 2),
+            (b"ssl.KafkaServer {\na.B required\npassword=zebra7;", 1),
+            (b"export KAFKA_SECURITY_PROTOCOL=SSL", 1),
+            (b"KAFKA_SECURITY_PROTOCOL=SSL", 1),
+            (b"apiVersion: v1\nkind: Secret", 1),
+            (b"zebra7\n", 1),
             (b"{\"node.id\": 1}", 1),
         ] {
             assert_eq!(parse_settings(bytes), Err(WrongLine { line, why: NO_SETTING.to_owned() }));
         }
-        for text in ["ssl.keystore.key=\\\n-----BEGIN PRIVATE KEY-----", "acks all", "Own: 1", ""] {
+        for text in [
+            "ssl.keystore.key=\\\n-----BEGIN PRIVATE KEY-----",
+            "acks=all",
+            "node.id 1",
+            "Own: 1\nclient.id=a",
+            "",
+        ] {
             parse_settings(text.as_bytes()).expect(text);
         }
     }

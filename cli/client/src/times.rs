@@ -21,6 +21,9 @@ fn read_moment(text: &str) -> Result<i64> {
     let iso = as_iso(text);
     let pieces = Pieces::parse(&iso)?;
     let offset_s = match pieces.to_numeric_offset() {
+        Some(offset) if offset.seconds().abs() > OFFSET_S_MAX => {
+            bail!("{offset} is not a time zone")
+        }
         Some(offset) => offset.seconds(),
         None if pieces.time_zone_annotation().is_some() => bail!("its zone has no offset"),
         None => 0,
@@ -47,6 +50,9 @@ pub fn timestamp(text: &str) -> Result<i64> {
     let Some(ms) = number(text) else { return Ok(moment(text)?.max(0)) };
     match other_unit(ms) {
         Some(why) => bail!("{why}"),
+        None if (19_700_101..=21_001_231).contains(&ms) && moment(text).is_ok() => {
+            bail!("{ms} looks like a date, but a number means Unix milliseconds; write YYYY-MM-DD")
+        }
         None => Ok(ms),
     }
 }
@@ -87,6 +93,8 @@ fn number(text: &str) -> Option<i64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
+/// The largest offset that Java accepts. The largest in use is +14:00.
+const OFFSET_S_MAX: i32 = 18 * 3600;
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 #[cfg(test)]
@@ -124,7 +132,7 @@ mod tests {
             "2020-01-01T24:00:00",
             "2020-01-01T00:00:1e1",
             "9223372036854775807-01-01T00:00",
-            "2020-01-01T00:00+53:00",
+            "2020-01-01T00:00+25:00",
             "2020-01-01 00:00 +02 UTC",
             "2020-01-01T00:00+530",
             "2020-01-01T00:00+009223372036854775807",
@@ -153,6 +161,7 @@ mod tests {
             ("1796860800", "looks like seconds; a time is in Unix milliseconds, as 1796860800000"),
             ("1796860800000000", "microseconds"),
             ("1796860800000000000", "nanoseconds"),
+            ("20280101", "looks like a date"),
             ("yesterday", "YYYY-MM-DDThh:mm:ss"),
         ] {
             let said = timestamp(text).expect_err(text).to_string();

@@ -48,8 +48,9 @@ fn typed(question: &str) -> Result<String> {
 
 fn line(input: &mut impl BufRead) -> Result<String> {
     let line = read_line(input, SETTINGS_BYTES_MAX).context("can't read the password")?;
+    // A file from Windows may begin with a byte order mark.
     let line =
-        String::from_utf8(line.unwrap_or_default()).context("the password is not valid UTF-8")?;
+        config::text::decode(&line.unwrap_or_default()).context("can't read the password")?;
     Ok(line.trim_end_matches('\r').to_owned())
 }
 
@@ -83,5 +84,15 @@ impl<'a> Hidden<'a> {
 impl Drop for Hidden<'_> {
     fn drop(&mut self) {
         self.set(&self.before);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_password_file_is_read_as_windows_saves_it() {
+        for mut file in [&b"pw\n"[..], b"\xef\xbb\xbfpw\r\n", b"\xff\xfep\0w\0\r\0\n\0"] {
+            assert_eq!(super::line(&mut file).expect("text"), "pw");
+        }
     }
 }

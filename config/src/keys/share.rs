@@ -213,11 +213,12 @@ fn reset(value: &Value) -> Result<(), Problem> {
 }
 
 /// The milliseconds of a duration such as `P1DT2H3M4.5S`. The cluster's other nodes may be Kafka's, so this
-/// takes no weeks, no sign, and a fraction only of seconds.
+/// takes no unit above days, no sign, and a fraction only of seconds.
 fn duration_ms(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
     let is_javas = text.starts_with('P')
-        && !text.contains(['Y', 'W', ','])
+        && !text.contains(',')
+        && !text.split('T').next()?.contains(['Y', 'M', 'W'])
         && (text.ends_with('S') || !text.contains('.'));
     crate::units::iso_millis(&text).filter(|_| is_javas)
 }
@@ -232,7 +233,7 @@ mod tests {
             assert!(duration_ms(text).is_some(), "{text}");
         }
         assert_eq!(duration_ms("P1DT2H3M4.5S"), Some(93_784_500));
-        assert_eq!(["P1W", "P1M", "PT1.5H"].map(duration_ms), [None; 3]);
+        assert_eq!(["P1W", "P0M1D", "PT1.5H"].map(duration_ms), [None; 3]);
         for text in ["", "P", "PT", "1H", "PT1", "P1H", "PT1D", "PT-1S", "-PT1S", "PT1S1M", "P1DT"]
         {
             assert_eq!(duration_ms(text), None, "{text}");
