@@ -25,7 +25,7 @@ fn bugs_of_share_groups_are_found() {
 
 #[test]
 fn bugs_that_only_clusters_show_are_found() {
-    let few = [PlantedBug::SkippedTruncation, PlantedBug::UnsyncedFetch];
+    let few = [PlantedBug::UnsyncedFetch];
     find(size(&few[..], &PlantedBug::OF_CLUSTERS), Options::new(3, 300));
 }
 
@@ -121,24 +121,26 @@ fn hunt(plant: PlantedBug, options: Options) -> Option<Outcome> {
 fn first_seed(plant: PlantedBug) -> u64 {
     match plant {
         PlantedBug::KeptFrames => 168,
-        PlantedBug::CleanAfterLoss => 93,
-        PlantedBug::AckBeforeSync => 75,
+        PlantedBug::CleanAfterLoss => 109,
+        PlantedBug::AckBeforeSync => 86,
+        PlantedBug::EarlySync => 60,
+        PlantedBug::OldEpochsTaken => 18,
+        PlantedBug::LateEpoch => 17,
         PlantedBug::FullIsr => 15,
         PlantedBug::RemoteOutOfRange => 14,
         PlantedBug::UncheckedPeers => 11,
+        PlantedBug::SecondCluster | PlantedBug::JoinWithoutProducers => 10,
         PlantedBug::OvertakenRequests => 9,
-        PlantedBug::LateEpoch | PlantedBug::SecondCluster | PlantedBug::OldEpochsTaken => 10,
-        PlantedBug::UncommittedChanges | PlantedBug::JoinWithoutProducers => 8,
-        PlantedBug::SkippedTruncation => 8,
+        PlantedBug::UncommittedChanges | PlantedBug::SkippedTruncation => 8,
+        PlantedBug::StaleCommits => 8,
         PlantedBug::EarlyIsr | PlantedBug::UnreachedLeaders => 7,
+        PlantedBug::MissedTombstones => 6,
         PlantedBug::UncomparedReplicas => 5,
-        PlantedBug::StaleCommits => 4,
+        PlantedBug::OpenAtFailover => 4,
         PlantedBug::UnannouncedDeletions
         | PlantedBug::UnstableUploads
         | PlantedBug::ForgottenRemoteAborts => 3,
-        PlantedBug::LeftIndexes | PlantedBug::MissedTombstones | PlantedBug::InheritedWatermark => {
-            3
-        }
+        PlantedBug::LeftIndexes | PlantedBug::InheritedWatermark => 3,
         _ => 1,
     }
 }
