@@ -55,9 +55,10 @@ pub fn parse_settings(bytes: &[u8]) -> Result<Vec<Property>, WrongLine> {
     let text = text::decode_java(bytes);
     text::reject(&text, '\0')
         .map_err(|it| WrongLine { line: it.line, why: NO_SETTING.to_owned() })?;
-    let mut lines = (1..).zip(text.lines().map(str::trim));
-    let first = lines.find(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
-    // A file that other programs share may begin with a key of theirs.
+    let mut lines = (1..).zip(text.lines());
+    let mut trimmed = lines.by_ref().map(|(number, line)| (number, line.trim()));
+    let first = trimmed.find(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
+    // A file that other programs share may begin with a key of theirs. An indented key may be YAML's.
     if let Some((line, first)) = first
         && marks(first) < 2
         && !lines.any(|(_, line)| marks(line) == 3)
@@ -277,7 +278,7 @@ mod tests {
             (b"ssl.KafkaServer {\na.B required\npassword=zebra7;", 1),
             (b"export KAFKA_SECURITY_PROTOCOL=SSL", 1),
             (b"KAFKA_SECURITY_PROTOCOL=SSL", 1),
-            (b"apiVersion: v1\nkind: Secret", 1),
+            (b"apiVersion: v1\nkind: Secret\ndata:\n  client.properties: emVicmE0", 1),
             (b"zebra7\n", 1),
             (b"{\"node.id\": 1}", 1),
         ] {

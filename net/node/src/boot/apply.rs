@@ -161,7 +161,7 @@ impl<'a> Application<'a> {
         self.look_up_other_than(None).await
     }
 
-    /// Like [`Self::look_up`], but passes over the nodes of the cluster `own`.
+    /// Like [`Self::look_up`], but passes over the nodes of the cluster `own`, and single nodes.
     pub(super) async fn look_up_other_than(
         &self,
         own: Option<&str>,
@@ -193,7 +193,8 @@ impl<'a> Application<'a> {
         let mut setbacks = Vec::new();
         while let Some(outcome) = requested.next().await {
             match outcome {
-                Ok((_, welcome)) if own == Some(&welcome.cluster_id) => {}
+                Ok((_, welcome))
+                    if own.is_some_and(|own| own == welcome.cluster_id || is_single(&welcome)) => {}
                 Ok(found) => return Ok(found),
                 Err(setback) => setbacks.push(setback),
             }
@@ -351,6 +352,11 @@ impl Waiting<'_> {
         self.rt.sleep(AGAIN).await;
         Ok(())
     }
+}
+
+/// Whether the node that has responded takes no others, and so is no second cluster.
+pub(super) fn is_single(welcome: &JoinClusterOutcome) -> bool {
+    welcome.outcome.as_ref().is_err_and(|failure| failure.code == ErrorCode::INVALID_REQUEST)
 }
 
 fn no_response(error: &PeerError) -> Setback {

@@ -132,7 +132,7 @@ async fn check_cluster(
         }
         let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
         // A join address stays in a service's command for years, and may be reused meanwhile.
-        if !is_lone {
+        if !is_lone || !must_wait && apply::is_single(&welcome) {
             logging::warn!(
                 "the join address {via} belongs to cluster {other}, so it is ignored, and this \
                  node stays in its own cluster, {own}. If that node has lost its disk, stop it, \
@@ -158,8 +158,9 @@ pub(super) async fn stop_if_second(core: Rc<ApiCore>, replica: Rc<MetadataReplic
 fn not_merged(via: &Endpoint, other: &str, own: &str) -> BootError {
     BootError::Mismatch(format!(
         "{via} belongs to cluster {other}, but the log directories belong to cluster {own} \
-         (meta.properties), and clusters cannot be merged; join with empty directories, or \
-         leave --join out"
+         (meta.properties), and clusters cannot be merged. Keep the one that has your topics. \
+         Stop the other node, move its log directories away, and start it with --join. If the \
+         address is wrong, correct --join"
     ))
 }
 
