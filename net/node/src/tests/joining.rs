@@ -553,7 +553,7 @@ fn a_single_node_at_a_join_address_does_not_stop_the_first_node() {
     machines.boot(1, &[]);
     machines.until("the single node serves", || id(1).is_some());
     machines.kill(0);
-    machines.boot(0, &[&machines.join(1)]);
+    machines.boot(0, &[CLUSTER, &machines.join(1)]);
     machines.until("the first node serves", || id(0) == Some(1));
     machines.boot(2, &[&machines.join(0)]);
     machines.until("another joins it", || id(2) == Some(2));
