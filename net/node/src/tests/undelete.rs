@@ -264,7 +264,9 @@ fn a_partition_in_a_failed_log_directory_is_not_given_up() {
     node.world.revive_disk(node.node, Path::new("/b"));
     node.boot();
     assert_eq!(undelete(&node, "t", None), "");
-    assert_eq!(with_client(&node, write_both)[failed], (ErrorCode::NONE, 3));
+    // Three records were acknowledged, and the write that failed may have reached the disk too.
+    let (code, offset) = with_client(&node, write_both)[failed];
+    assert!(code.is_ok() && (3..=4).contains(&offset), "{code} at {offset}");
 }
 
 #[test]
