@@ -60,7 +60,7 @@ pub fn parse_settings(bytes: &[u8]) -> Result<Vec<Property>, WrongLine> {
     let first = trimmed.find(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
     // A file that other programs share may begin with a key of theirs. An indented key may be YAML's.
     if let Some((line, first)) = first
-        && marks(first) < 2
+        && marks(first) + usize::from(has_value(first)) < 3
         && !lines.any(|(_, line)| marks(line) == 3)
     {
         return Err(WrongLine { line, why: NO_SETTING.to_owned() });
@@ -78,6 +78,11 @@ fn marks(line: &str) -> usize {
     usize::from(!key.contains(char::is_uppercase))
         + usize::from(key.contains('.'))
         + usize::from(rest.trim_start().starts_with(['=', ':']))
+}
+
+/// Whether anything follows a line's key. A file with only a password or a token has no value.
+fn has_value(line: &str) -> bool {
+    line.trim_end_matches('=').contains(['=', ':', ' ', '\t'])
 }
 
 const NO_SETTING: &str = "this is no setting; name a properties file, which is text in UTF-8 or \
@@ -280,6 +285,8 @@ mod tests {
             (b"KAFKA_SECURITY_PROTOCOL=SSL", 1),
             (b"apiVersion: v1\nkind: Secret\ndata:\n  client.properties: emVicmE0", 1),
             (b"zebra7\n", 1),
+            (b"zebra7.secret\n", 1),
+            (b"c2vjcmv0==", 1),
             (b"{\"node.id\": 1}", 1),
         ] {
             assert_eq!(parse_settings(bytes), Err(WrongLine { line, why: NO_SETTING.to_owned() }));
@@ -287,6 +294,7 @@ mod tests {
         for text in [
             "ssl.keystore.key=\\\n-----BEGIN PRIVATE KEY-----",
             "acks=all",
+            "ssl.endpoint.identification.algorithm=",
             "node.id 1",
             "Own: 1\nclient.id=a",
             "",
