@@ -216,6 +216,18 @@ fn a_replica_that_was_offline_or_fails_at_the_deletion_comes_back_only_with_keep
 }
 
 #[test]
+fn retention_does_not_overtake_a_group_that_was_set_back() {
+    let mut node = filled(&["log.retention.ms=120000", "log.retention.check.interval.ms=60000"]);
+    let records = read(&node, "t", 1);
+    take_first_partition_offline(&mut node);
+    delete_now(&node, "t");
+    wait(&node, 3);
+    assert!(undelete_with_gaps(&node).contains("t-0 completely"));
+    wait(&node, 300);
+    assert_eq!((offsets(&node), read(&node, "t", 1)), (vec![("t".to_owned(), 1)], records));
+}
+
+#[test]
 fn a_purge_and_the_expiry_reach_a_replica_that_was_offline() {
     for is_purged in [true, false] {
         let mut node = filled(&["odradek.tier.delete.grace.ms=10000"]);

@@ -11,7 +11,7 @@ use replication::controller::kept::{Deleted, DeletedPartition, State};
 use replication::controller::restore::{Undelete, is_lost};
 use replication::image::{ConfigMap, Image};
 use wire::msg::manage_tier::{ManageTierRequest, TierTopic, action};
-use wire::record::backup::{BackupTopic, RestoredConfig, RestoredTopic};
+use wire::record::backup::{BackupTopic, LostPartition, RestoredConfig, RestoredTopic};
 
 use super::{
     begin, check_with_controller, conclude, create, destination, end, lost, read_records, readers,
@@ -67,9 +67,9 @@ pub(super) async fn run(
         }
     } else {
         let configs = deleted.configs(image);
-        new.configs = new_configs(task, deleted, configs.clone())?;
         holders = complete_holders(task, image, deleted, &layout).await?;
         new.lost = holders.lost(deleted.id, &layout);
+        new.configs = new_configs(task, deleted, configs.clone(), &new.lost)?;
         if TopicConfig::enables_tiering(&configs) {
             let job = task.with_store()?;
             read_records(job, &mut ledgers).await?;
@@ -136,11 +136,13 @@ async fn complete_holders(
     Err(format!("topic {} cannot come back whole: {why}{otherwise}", deleted.name))
 }
 
-/// The old configs, with unlimited retention if the request wants that.
+/// The old configs, with unlimited retention if the request wants that, or if groups go back into the remains of a
+/// `lost` partition. If retention overtook those, their consumers would skip to the end by default.
 fn new_configs(
     Task { core, request, report, .. }: Task<'_>,
     deleted: &Deleted,
     mut configs: ConfigMap,
+    lost: &[LostPartition],
 ) -> Result<Vec<RestoredConfig>, String> {
     let listed = |configs: ConfigMap| {
         configs.into_iter().map(|(name, value)| RestoredConfig { name, value }).collect()
@@ -152,7 +154,7 @@ fn new_configs(
     if !old.cleanup_policy.delete || (retention_ms, retention_bytes) == (-1, -1) {
         return Ok(listed(configs));
     }
-    if !request.keeps_everything {
+    if !request.keeps_everything && lost.iter().all(|it| it.holders.is_empty()) {
         let age_ms = core.rt.wall_ms().saturating_sub(deleted.deleted_ms);
         if (0..age_ms).contains(&retention_ms) {
             return Err(format!(
@@ -165,7 +167,7 @@ fn new_configs(
         return Ok(listed(configs));
     }
     let text = format!(
-        "the topic gets unlimited retention, so that its records do not expire at once; it had \
+        "the topic gets unlimited retention, so that its records do not expire before they are read; it had \
          retention.ms={retention_ms} and retention.bytes={retention_bytes}"
     );
     report.note("unlimited_retention", text);
