@@ -238,7 +238,8 @@ mod tests {
             ("ssl.keystore.password=zebra7 # old", ":1: ssl.keystore.password = [hidden]: a comm"),
             ("ssl.keystore.pasword=zebra7 # old", ":1: ssl.keystore.pasword = [hidden]: a comment"),
             ("odradek.tier.credentials=-----BEGIN PRIVATE KEY-----zebra7", "must be one of"),
-            ("ssl.keystore.passwordzebra7", "did you mean ssl.keystore.password?"),
+            ("ssl.keystore.passwordzebra7", ":1: this is no setting"),
+            ("node.id=1\nssl.keystore.passwordzebra7", "did you mean ssl.keystore.password?"),
             ("ssl.keystore.password=\nzebra7", ":2: this line (not shown"),
             ("ssl.keystore.password=\nzebra7 a # b", ":2: this line (not shown"),
             ("ssl.keystore.key=-----BEGIN\nMIIE\nzebra7\n", ":3: this line (not shown"),
@@ -249,7 +250,7 @@ mod tests {
             ),
             ("ssl.keystore.location=/a.p12\\\nssl.keystore.password zebra7", "its value includes"),
             ("broker.rack=a\\\nssl.key.password=zebra7", ":1: broker.rack: its value includes"),
-            ("listener.name.a.ssl.key.passwordzebra7", "password[hidden] cannot be set"),
+            ("node.id=1\nlistener.name.a.ssl.key.passwordzebra7", "password[hidden] cannot be set"),
             ("ssl.key.password=zebra7\nnode.id=1\nzzzzzz=1", ":3: zzzzzz: no such key"),
         ] {
             let dir = tempfile::tempdir().expect("a directory");
