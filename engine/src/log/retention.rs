@@ -195,16 +195,12 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         let _files = self.side_files_lock.lock().await;
-        let appender = self.appender();
-        appender.discard();
-        // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
-        // This goes first, because entries without a directory look like a loss.
-        match self.cancel_journal_entries().await {
-            Ok(()) => {}
-            Err(LogError::DiskFull { .. }) => appender.leave_journal_later(),
-            Err(error) => {
-                tracing::warn!(log = &*self.site.name, %error, "failed to cancel the commit journal's entries for a deleted partition");
-            }
+        self.appender().discard();
+        // Entries without a directory look like a loss, so they usually go first. But without them, a directory that
+        // has kept its name would pass for a complete replica of the deleted topic.
+        let is_renamed_first = self.is_kept_unsynced.get();
+        if !is_renamed_first {
+            self.cancel_for_good().await;
         }
         let rt = &self.site.cx.rt;
         // Read the path only now: the log may have moved while we waited for the locks.
@@ -217,10 +213,24 @@ impl Log {
         renamed.map_err(|e| LogError::io("rename", &from, &e))?;
         self.site.place().moved_to(to.clone());
         rt.sync_dir(dir.path()).await.map_err(|e| LogError::io("sync", dir.path(), &e))?;
+        if is_renamed_first {
+            self.cancel_for_good().await;
+        }
         for segment in self.segments.all() {
             self.forget(&segment);
             segment.close_file();
         }
         Ok(to)
+    }
+
+    /// A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
+    async fn cancel_for_good(self: &Rc<Self>) {
+        match self.cancel_journal_entries().await {
+            Ok(()) => {}
+            Err(LogError::DiskFull { .. }) => self.appender().leave_journal_later(),
+            Err(error) => {
+                tracing::warn!(log = &*self.site.name, %error, "failed to cancel the commit journal's entries for a deleted partition");
+            }
+        }
     }
 }

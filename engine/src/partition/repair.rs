@@ -58,7 +58,9 @@ impl Partition {
         Box::pin(async move {
             let Some(batch) = self.recovery.unconfirmed_epoch else { return Ok(()) };
             let UnconfirmedBatch { offset, epoch, .. } = batch;
-            if epoch <= current.0 {
+            // An undelete begins a new epoch, which no batch from before the deletion can have.
+            let is_inherited = self.recovery.end_at_deletion.is_some_and(|end| offset < end);
+            if epoch <= current.0 - i32::from(is_inherited) {
                 let before = self.log.epochs(|epochs| epochs.at(offset - 1)).unwrap_or(0);
                 // Clearing the lowest bit gives the highest epoch from which one flipped bit leads to the
                 // batch's epoch.

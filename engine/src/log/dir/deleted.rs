@@ -17,12 +17,12 @@ use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::Work;
-use super::super::dir_move::Note;
+use super::super::dir_move::{Note, forget_note};
 use super::super::names::deleted_dir_name;
 use super::super::open::{METADATA_FILE, topic_id};
 use super::LogDir;
 use crate::error::{LogError, is_full};
-use crate::ids::TopicId;
+use crate::ids::{PartitionId, TopicId};
 use crate::rt::{Instant, Rt};
 use crate::waiters::TaskSlot;
 
@@ -72,6 +72,22 @@ impl LogDir {
             let renamed = self.put_away(&from, &self.deleted_path(topic, partition)).await;
             renamed.map_err(|error| LogError::io("rename", &from, &error))
         })
+    }
+
+    /// Forgets how far a log had reached whose segments are gone, so that it can begin empty.
+    ///
+    /// # Errors
+    /// Fails if the note of a move or of an undelete cannot be removed from its directory.
+    pub async fn forget_missing(
+        &self,
+        (topic, id): (&str, TopicId),
+        partition: PartitionId,
+    ) -> Result<(), LogError> {
+        self.contents().forget(id, partition);
+        match forget_note(&self.rt, &self.partition_path(topic, partition.0)).await {
+            Err(LogError::Io { kind: io::ErrorKind::NotFound, .. }) => Ok(()),
+            forgotten => forgotten,
+        }
     }
 
     /// Renames a directory and schedules its removal.

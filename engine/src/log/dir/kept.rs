@@ -180,6 +180,7 @@ impl Log {
         let (dir, flaw) = (self.site.dir(), self.note_deletion().await.err());
         let name =
             kept_dir(&self.site.topic, self.site.partition, self.site.topic_id.0, deleted_ms);
+        self.is_kept_unsynced.set(flaw.is_some());
         match flaw {
             None => self.set_aside(&name).await?,
             // The log would be the first to give way, and its deletion frees the space at once.

@@ -445,7 +445,7 @@ async fn open_or_replace(
         && can_refill
     {
         logging::warn!("{} is missing; fetching it again from the leader", path.display());
-        dir.contents().forget(key.topic, key.partition);
+        dir.forget_missing((&topic.name, key.topic), key.partition).await?;
         opened = Partition::open_one_of_many(&core.engine, spec()).await;
     }
     Ok(opened)

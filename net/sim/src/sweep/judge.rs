@@ -76,6 +76,7 @@ impl Stage<'_> {
     }
 
     /// A topic that comes back must be whole. It must come back unless the fault may have taken its only replica.
+    /// If the broker has reported that, `--keep-gaps` must still give a topic that accepts records.
     fn judge_kept(
         &mut self,
         topic: &'static str,
@@ -86,16 +87,23 @@ impl Stage<'_> {
         if demands.offline.iter().any(|it| it == topic) {
             return Ok(());
         }
-        match self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic)?)) {
+        match self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, false)?)) {
             Ok(()) => {
                 self.ledger.topics.insert(topic, TopicState::Exists);
                 self.judge_topic(topic, loss, is_whole)
             }
             Err(why) => {
-                let is_reported =
-                    self.setup.lines.find(&|it| it.text.contains("cannot keep")).is_some();
-                let is_excused = loss.is_some() || !is_whole || is_reported;
-                if self.setup.replicas == 1 && is_excused { Ok(()) } else { Err(why) }
+                let reports = ["cannot keep", "it may lack records", "deleted topics must leave"];
+                let is_report = |line: &Line| reports.iter().any(|it| line.text.contains(it));
+                let is_reported = self.setup.lines.find(&is_report).is_some();
+                match (self.setup.replicas, is_whole) {
+                    (1, false) => Ok(()),
+                    (1, true) if is_reported => self.retry(JUDGE_MAX, &mut |it| {
+                        it.undelete(topic, true)?;
+                        Ok(it.write(topic, Value::Plain, Mode::AcksAll)?)
+                    }),
+                    _ => Err(why),
+                }
             }
         }
     }

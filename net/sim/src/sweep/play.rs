@@ -55,7 +55,7 @@ impl Stage<'_> {
                 self.ledger.topics.insert(topic, TopicState::Kept);
             }
             Step::Undelete(topic) => {
-                self.insist(&|it| it.undelete(topic))?;
+                self.insist(&|it| it.undelete(topic, false))?;
                 self.ledger.topics.insert(topic, TopicState::Exists);
             }
             Step::Write(topic, value) => {
@@ -132,14 +132,15 @@ impl Stage<'_> {
     }
 
     /// Succeeds once the topic exists.
-    pub(super) fn undelete(&mut self, name: &str) -> Result<(), String> {
+    pub(super) fn undelete(&mut self, name: &str, keeps_gaps: bool) -> Result<(), String> {
         if self.partitions()?.iter().any(|it| it.topic == name) {
             return Ok(());
         }
         // A broker tries a job only once, and serves a repetition from the one that still runs.
         let job_id = Uuid(u128::from(self.world.now().as_nanos()).to_be_bytes());
         let (action, topic) = (action::UNDELETE, Some(name.to_owned()));
-        let request = ManageTierRequest { job_id, action, topic, ..ManageTierRequest::default() };
+        let request =
+            ManageTierRequest { job_id, action, topic, keeps_gaps, ..ManageTierRequest::default() };
         let report: ManageTierResponse = self.send(self.any_broker(), 0, &request)?.read()?;
         match report.error_message {
             None if report.is_done => Ok(()),

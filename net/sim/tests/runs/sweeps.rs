@@ -46,6 +46,18 @@ fn a_move_that_cannot_remove_the_old_copy_is_finished_by_a_later_start() {
     assert!(passed(&only(SweepKind::Calls, "directories/1/*-SyncDir/b*/io-error-file")) > 0);
 }
 
+#[test]
+fn a_fault_during_a_deletion_or_an_undelete_hides_no_loss_and_stalls_nothing() {
+    for (kind, pattern) in [
+        (SweepKind::Calls, "undelete/1/*-Sync/a/main-0/*0.log/io-error-disk"),
+        (SweepKind::Calls, "undelete/1/*/a/main-0.kept*/no-space"),
+        (SweepKind::Damage, "undelete/3/*/a/main-0.kept*0.log/missing"),
+        (SweepKind::Damage, "undelete/1/*/a/main-0.kept*0.log/flip-275"),
+    ] {
+        assert!(passed(&only(kind, pattern)) > 0, "{pattern}");
+    }
+}
+
 fn only(kind: SweepKind, pattern: &str) -> Sweep {
     Sweep { only: vec![pattern.to_owned()], ..Sweep::new(kind) }
 }

@@ -71,12 +71,13 @@ async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
             return Duration::from_millis(spare / FILL_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX);
         }
         let (image, deletions) = (core.image(), kept.deletions());
-        let is_coming_back = |log: &KeptLog| {
-            let has_heir =
-                Deleted::of(&image, log.topic_id).is_some_and(|it| it.heir(&image).is_some());
-            has_heir || Undelete::of(&image, log.topic_id).is_some()
+        let has_heir = |log: &KeptLog| {
+            Deleted::of(&image, log.topic_id).is_some_and(|it| it.heir(&image).is_some())
         };
-        let oldest = deletions.iter().find(|it| !is_coming_back(it)).or(deletions.first());
+        let is_coming_back = |log: &KeptLog| Undelete::of(&image, log.topic_id).is_some();
+        // Once an unfinished undelete has created its topic, the logs are that topic's, and may be its only ones.
+        let spare_ones = deletions.iter().filter(|it| !(has_heir(it) && is_coming_back(it)));
+        let oldest = spare_ones.min_by_key(|it| has_heir(it) || is_coming_back(it));
         let Some(oldest) = oldest else { return PAUSE_MAX };
         let logs = kept.of(oldest.topic_id, oldest.deleted_ms);
         promised = space.free_bytes + logs.iter().filter_map(|it| it.bytes).sum::<u64>();
