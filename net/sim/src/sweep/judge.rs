@@ -87,25 +87,20 @@ impl Stage<'_> {
         if demands.offline.iter().any(|it| it == topic) {
             return Ok(());
         }
-        match self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, false)?)) {
-            Ok(()) => {
-                self.ledger.topics.insert(topic, TopicState::Exists);
-                self.judge_topic(topic, loss, is_whole)
+        if let Err(why) = self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, false)?)) {
+            let reports = ["cannot keep", "it may lack records", "deleted topics must leave"];
+            let is_report = |line: &Line| reports.iter().any(|it| line.text.contains(it));
+            match (self.setup.replicas, is_whole) {
+                (1, false) => return Ok(()),
+                (1, true) if self.setup.lines.find(&is_report).is_some() => {}
+                _ => return Err(why),
             }
-            Err(why) => {
-                let reports = ["cannot keep", "it may lack records", "deleted topics must leave"];
-                let is_report = |line: &Line| reports.iter().any(|it| line.text.contains(it));
-                let is_reported = self.setup.lines.find(&is_report).is_some();
-                match (self.setup.replicas, is_whole) {
-                    (1, false) => Ok(()),
-                    (1, true) if is_reported => self.retry(JUDGE_MAX, &mut |it| {
-                        it.undelete(topic, true)?;
-                        Ok(it.write(topic, Value::Plain, Mode::AcksAll)?)
-                    }),
-                    _ => Err(why),
-                }
-            }
+            self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, true)?))?;
+            let given_up = self.ledger.records.iter_mut().filter(|it| it.topic == topic);
+            given_up.for_each(|it| it.offset = None);
         }
+        self.ledger.topics.insert(topic, TopicState::Exists);
+        self.judge_topic(topic, loss, is_whole)
     }
 
     fn judge_topic(
