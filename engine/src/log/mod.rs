@@ -152,8 +152,6 @@ pub(crate) struct Log {
     /// Whether the active segment's file may be longer than its records. It is truncated when the
     /// log becomes idle.
     is_long: Cell<bool>,
-    /// Its topic is deleted and may come back, but its segments may lack records that the journal has.
-    is_kept_unsynced: Cell<bool>,
     /// The disk error of the last rejected append, kept until the broker has handled it.
     pub(crate) append_error: Cell<Option<Box<LogError>>>,
     pub(crate) repair: Repair,

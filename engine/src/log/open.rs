@@ -316,7 +316,6 @@ pub(super) fn build(
             listener: RefCell::new(None),
             truncations: Cell::new(0),
             is_long: Cell::new(false),
-            is_kept_unsynced: Cell::new(false),
             append_error: Cell::new(None),
             dir_move: CurrentDirMove::default(),
             index_memory,

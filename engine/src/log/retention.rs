@@ -191,14 +191,14 @@ impl Log {
         name: &str,
         may_remove: bool,
     ) -> Result<PathBuf, LogError> {
+        // Journal entries without a directory look like a loss, so they usually go first. But a log that was abandoned
+        // may have records only there. If its rename failed after that, it would pass for a complete replica.
+        let is_renamed_first = self.state.borrow().closed;
         self.abandon();
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         let _files = self.side_files_lock.lock().await;
         self.appender().discard();
-        // Entries without a directory look like a loss, so they usually go first. But without them, a directory that
-        // has kept its name would pass for a complete replica of the deleted topic.
-        let is_renamed_first = self.is_kept_unsynced.get();
         if !is_renamed_first {
             self.cancel_for_good().await;
         }

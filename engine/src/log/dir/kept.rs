@@ -180,7 +180,9 @@ impl Log {
         let (dir, flaw) = (self.site.dir(), self.note_deletion().await.err());
         let name =
             kept_dir(&self.site.topic, self.site.partition, self.site.topic_id.0, deleted_ms);
-        self.is_kept_unsynced.set(flaw.is_some());
+        if flaw.is_some() {
+            self.abandon();
+        }
         match flaw {
             None => self.set_aside(&name).await?,
             // The log would be the first to give way, and its deletion frees the space at once.
@@ -331,7 +333,11 @@ impl LogDir {
         let note = Note::read(rt, &dir).await?.filter(|it| is_lost || !it.is_of_incomplete());
         let Some(note) = note else { return Ok(false) };
         let (old, new) = ((log.topic_id.0, log.partition), (heir.0, log.partition));
-        for file in self.files_in(&dir).await? {
+        let files = self.files_in(&dir).await?;
+        if local_start(&files).is_none() {
+            return Ok(false);
+        }
+        for file in files {
             if let Some(name) = Progress::renamed(&file.name.to_string_lossy(), old, new) {
                 let renamed = rt.rename(&dir.join(&file.name), &dir.join(name)).await;
                 renamed.map_err(|error| LogError::io("rename a file in", &dir, &error))?;
@@ -352,9 +358,7 @@ impl LogDir {
             let dir = self.path_of(log);
             let note = Note::read(&self.rt, &dir).await.ok()??;
             let (is_incomplete, entry) = (note.is_of_incomplete(), note.entry);
-            let files = self.files_in(&dir).await.ok()?;
-            let kinds = files.iter().filter_map(|it| FileKind::parse(it.name.to_str()?));
-            let local_start = kinds.filter(|it| it.0 == FileKind::Log).map(|it| it.1).min()?;
+            let local_start = local_start(&self.files_in(&dir).await.ok()?)?;
             let committed_end = entry.offset.min(entry.high_watermark);
             Some(KeptOffsets {
                 log_start: entry.log_start,
@@ -439,4 +443,10 @@ impl LogDir {
     fn path_of(&self, log: &KeptLog) -> PathBuf {
         self.path().join(&log.name)
     }
+}
+
+/// The base offset of the first segment. A directory without segments counts as no replica.
+fn local_start(files: &[DirEntry]) -> Option<i64> {
+    let kinds = files.iter().filter_map(|it| FileKind::parse(it.name.to_str()?));
+    kinds.filter(|it| it.0 == FileKind::Log).map(|it| it.1).min()
 }

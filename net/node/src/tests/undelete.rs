@@ -260,6 +260,46 @@ fn keep_gaps_brings_back_the_other_partitions_and_begins_a_lost_one_empty() {
 }
 
 #[test]
+fn keep_gaps_begins_a_partition_empty_whose_replica_has_no_segment() {
+    let node = filled(&[]);
+    delete_now(&node, "t");
+    wait(&node, 1);
+    let dir = kept_dirs(&node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
+    let path = Path::new("/data").join(dir).join("00000000000000000000.log");
+    node.on_node(|rt| async move { rt.remove_file(&path).await }).expect("it exists");
+    assert!(undelete_with_gaps(&node).contains("t-0 completely, so it begins empty"));
+    let first = with_client(&node, async |client| produce(client, "t", 0, &["x"]).await);
+    assert_eq!(first, (ErrorCode::NONE, 0));
+}
+
+#[test]
+fn a_restart_on_a_nearly_full_disk_removes_no_replica_that_an_undeleted_topic_needs() {
+    let mut node = filled(&["odradek.journal.bytes=0"]);
+    let records = read(&node, "t", 1);
+    delete_now(&node, "t");
+    wait(&node, 1);
+    let dir = kept_dirs(&node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
+    let obstacle = Path::new("/data").join(dir).join("partition.metadata.tmp");
+    let path = obstacle.clone();
+    node.on_node(|rt| async move { rt.create_dir_all(&path.join("x")).await }).expect("it is made");
+    assert!(undelete(&node, "t", None).contains("not finished"));
+    let ballast = obstacle.with_file_name("ballast");
+    node.on_node(|rt| async move { rt.replace_file(&ballast, &vec![1; 4 << 20]).await })
+        .expect("it is written");
+    let space =
+        node.on_node(|rt| async move { rt.space(Path::new("/data")).await }).expect("known");
+    let total = (space.total_bytes - space.free_bytes) / 19 * 20;
+    node.world.set_disk(node.node, Path::new("/data"), |it| it.total_bytes = total);
+    node.crash(Crash::Kill);
+    node.boot();
+    wait(&node, 15);
+    node.on_node(|rt| async move { rt.remove_dir_all(&obstacle).await }).expect("it is still kept");
+    node.crash(Crash::Kill);
+    node.boot();
+    assert_eq!(read(&node, "t", 1), records);
+}
+
+#[test]
 fn a_partition_in_a_failed_log_directory_is_not_given_up() {
     let mut node = super::dir_moves::two(1);
     let write_both = async |client: &mut Client| {

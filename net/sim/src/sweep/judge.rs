@@ -89,8 +89,11 @@ impl Stage<'_> {
         }
         if let Err(why) = self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, false)?)) {
             let reports = ["cannot keep", "it may lack records", "deleted topics must leave"];
-            let is_report = |line: &Line| reports.iter().any(|it| line.text.contains(it));
+            let is_report = |line: &Line| {
+                line.text.contains(topic) && reports.iter().any(|it| line.text.contains(it))
+            };
             match (self.setup.replicas, is_whole) {
+                (1, false) if loss.is_some_and(|it| it.topic.is_some()) => {}
                 (1, false) => return Ok(()),
                 (1, true) if self.setup.lines.find(&is_report).is_some() => {}
                 _ => return Err(why),

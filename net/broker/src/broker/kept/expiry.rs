@@ -1,13 +1,15 @@
 //! Removes the kept replicas of a log directory: after a purge, at the end of the grace period, and when its disk runs
-//! short of space. The last needs no controller, because that may be waiting for the same space.
+//! short of space. The last needs no controller, because that may be waiting for the same space. But without metadata,
+//! a log that an undeleted topic needs looks like any other, so a starting broker removes logs only as a last resort.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::PartitionId;
 use engine::log::dir::{KeptLog, LogDir};
 use engine::rt::Space;
 use replication::controller::kept::{Deleted, State, TOPICS_MAX, grace_end};
-use replication::controller::restore::Undelete;
+use replication::controller::restore::{Undelete, is_lost};
 
 use super::record_event;
 use crate::broker::BrokerCore;
@@ -34,11 +36,17 @@ pub(in crate::broker) fn watch(core: &Rc<BrokerCore>) {
 
 async fn run(core: Rc<BrokerCore>, index: usize) {
     let (dir, mut check_at) = (&core.dirs[index], core.rt.now());
-    let kept = &dir.contents().kept;
+    let (kept, last_resort_at) = (&dir.contents().kept, core.rt.now() + METADATA_WAIT);
     while !core.is_draining() && dir.failure().is_none() {
-        let pause = make_room(&core, dir).await;
-        // Before that, the core has no metadata.
-        if core.joined.get().is_some() && core.rt.now() >= check_at {
+        let has_metadata = core.joined.get().is_some();
+        let pause = if has_metadata {
+            make_room(&core, dir, RESERVE_MAX).await
+        } else if core.rt.now() >= last_resort_at {
+            make_room(&core, dir, RESERVE_FOR_START).await
+        } else {
+            PAUSE_MIN
+        };
+        if has_metadata && core.rt.now() >= check_at {
             check_at = core.rt.now() + PAUSE_MAX;
             remove_due(&core, dir).await;
             if kept.deletions().is_empty() {
@@ -51,14 +59,14 @@ async fn run(core: Rc<BrokerCore>, index: usize) {
 }
 
 /// Removes the oldest deletions while the disk is short of space. Returns how long the rest of it lasts at least.
-async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
+async fn make_room(core: &BrokerCore, dir: &LogDir, reserve_max: u64) -> Duration {
     let kept = &dir.contents().kept;
     // Some file systems free space in the background, and one shortage would then cost all deletions.
     let mut promised = 0;
     loop {
         let Ok(mut space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
         space.free_bytes = space.free_bytes.max(promised);
-        let mut reserve = (space.total_bytes / 10).min(RESERVE_MAX);
+        let mut reserve = (space.total_bytes / 10).min(reserve_max);
         if space.free_bytes <= reserve {
             // A disk may be that full for good, and then the removal of a small topic would gain nothing.
             for first in kept.deletions() {
@@ -71,20 +79,35 @@ async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
             return Duration::from_millis(spare / FILL_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX);
         }
         let (image, deletions) = (core.image(), kept.deletions());
-        let has_heir = |log: &KeptLog| {
-            Deleted::of(&image, log.topic_id).is_some_and(|it| it.heir(&image).is_some())
-        };
-        let is_coming_back = |log: &KeptLog| Undelete::of(&image, log.topic_id).is_some();
-        // Once an unfinished undelete has created its topic, the logs are that topic's, and may be its only ones.
-        let spare_ones = deletions.iter().filter(|it| !(has_heir(it) && is_coming_back(it)));
-        let oldest = spare_ones.min_by_key(|it| has_heir(it) || is_coming_back(it));
+        let is_coming_back = |log: &&KeptLog| Undelete::of(&image, log.topic_id).is_some();
+        let mut candidates = deletions.iter().filter(|it| !unneeded(core, dir, it).is_empty());
+        let oldest =
+            candidates.clone().find(|it| !is_coming_back(it)).or_else(|| candidates.next());
         let Some(oldest) = oldest else { return PAUSE_MAX };
-        let logs = kept.of(oldest.topic_id, oldest.deleted_ms);
+        let logs = unneeded(core, dir, oldest);
         promised = space.free_bytes + logs.iter().filter_map(|it| it.bytes).sum::<u64>();
         if !remove(core, dir, oldest, Cause::LackOfSpace(space, reserve)).await {
             return PAUSE_MAX;
         }
     }
+}
+
+/// The logs of the same deletion as `first`, except those that an undeleted topic still waits for and that no other
+/// replica can replace.
+fn unneeded(core: &BrokerCore, dir: &LogDir, first: &KeptLog) -> Vec<KeptLog> {
+    let (image, me) = (core.image(), core.node.id);
+    let mut logs = dir.contents().kept.of(first.topic_id, first.deleted_ms);
+    let deleted =
+        Deleted::of(&image, first.topic_id).filter(|it| it.deleted_ms == first.deleted_ms);
+    if let Some(heir) = deleted.as_ref().and_then(|it| it.heir(&image)) {
+        logs.retain(|log| {
+            let index = PartitionId(log.partition);
+            let is_unused = log.is_incomplete && !is_lost(&image, heir.id, index);
+            let state = heir.partition(index).filter(|it| it.replicas.contains(&me));
+            is_unused || state.is_none_or(|it| it.can_refill(me))
+        });
+    }
+    logs
 }
 
 /// Gives the logs of the same deletion as `first` their sizes, which those from before the start lack.
@@ -125,7 +148,11 @@ fn cause_of(core: &BrokerCore, log: &KeptLog) -> Option<Cause> {
 /// Removes the logs of the same deletion as `first`. Returns whether all are gone.
 async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) -> bool {
     let is_urgent = matches!(cause, Cause::LackOfSpace(..));
-    for log in dir.contents().kept.of(first.topic_id, first.deleted_ms) {
+    let logs = match is_urgent {
+        true => unneeded(core, dir, first),
+        false => dir.contents().kept.of(first.topic_id, first.deleted_ms),
+    };
+    for log in logs {
         if let Err(error) = dir.remove_kept(&log, is_urgent).await {
             if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
                 logging::warn!(
@@ -161,6 +188,10 @@ async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) 
 
 /// Several seconds of the fastest drives' writes, which leaves time for a removal.
 const RESERVE_MAX: u64 = 16 << 30;
+/// Enough for a start to get its metadata.
+const RESERVE_FOR_START: u64 = 64 << 20;
+/// A start that has no metadata after this time may be waiting for space.
+const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// Kept logs are small while the free space is this many times their size.
 const SMALL_SHARE: u64 = 8;
 /// The free space is checked often enough for a disk that fills this fast.
