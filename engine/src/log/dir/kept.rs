@@ -181,6 +181,7 @@ impl Log {
         let name =
             kept_dir(&self.site.topic, self.site.partition, self.site.topic_id.0, deleted_ms);
         if flaw.is_some() {
+            // An abandoned log keeps its journal entries until its directory is renamed.
             self.abandon();
         }
         match flaw {

@@ -92,8 +92,8 @@ async fn make_room(core: &BrokerCore, dir: &LogDir, reserve_max: u64) -> Duratio
     }
 }
 
-/// The logs of the same deletion as `first`, except those that an undeleted topic still waits for and that no other
-/// replica can replace.
+/// Returns the replicas of `first`'s deleted topic that this broker may remove for space. It must keep a replica if
+/// the topic was undeleted and the partition cannot fetch those records from another broker.
 fn unneeded(core: &BrokerCore, dir: &LogDir, first: &KeptLog) -> Vec<KeptLog> {
     let (image, me) = (core.image(), core.node.id);
     let mut logs = dir.contents().kept.of(first.topic_id, first.deleted_ms);
