@@ -150,7 +150,7 @@ fn with_fault(
     }
     stage.crash(Crash::PowerLoss);
     stage.disk.fault.take();
-    let verdict = stage.start().and_then(|()| stage.judge(&Demands::default()));
+    let verdict = stage.start().and_then(|()| stage.judge(&fault.afterwards()));
     verdict.map_err(|why| format!("after the fault has ended and the power was lost: {why}"))
 }
 
@@ -166,7 +166,7 @@ fn judge_shortage(stage: &mut Stage<'_>, fault: Fault) -> Result<(), String> {
         (Phase::Starting, Some(_)) | (Phase::Stopping, _) => stage.start()?,
         _ => {}
     }
-    stage.judge(&Demands::default())?;
+    stage.judge(&fault.afterwards())?;
     stage.stop()
 }
 
@@ -225,10 +225,15 @@ fn judge_degraded(stage: &mut Stage<'_>, number: usize, fault: Fault) -> Result<
             offline.push(MAIN.to_owned());
         }
     }
-    stage.judge(&Demands { is_degraded: true, offline, loss: None })
+    stage.judge(&Demands { is_degraded: true, offline, ..Demands::default() })
 }
 
 impl Fault {
+    fn afterwards(self) -> Demands {
+        let was_full = (self.cause, self.extent) == (Cause::Space, Extent::Shortage);
+        Demands { was_full, ..Demands::default() }
+    }
+
     /// What becomes of `call`, which is `first` or comes after it.
     fn fate(
         self,

@@ -22,6 +22,8 @@ pub(super) struct Demands {
     /// The topics whose only replica is on a file or disk that still fails.
     pub(super) offline: Vec<String>,
     pub(super) loss: Option<Loss>,
+    /// Whether a disk was full, so that deleted topics had to give way.
+    pub(super) was_full: bool,
 }
 
 /// The records that damage to the only replica may have destroyed.
@@ -76,7 +78,8 @@ impl Stage<'_> {
     }
 
     /// A topic that comes back must be whole. It must come back unless the fault may have taken its only replica.
-    /// If the broker has reported that, `--keep-gaps` must still give a topic that accepts records.
+    /// If the broker has reported that, `--keep-gaps` must still give a topic that accepts records, and
+    /// lacks only a tail.
     fn judge_kept(
         &mut self,
         topic: &'static str,
@@ -88,7 +91,8 @@ impl Stage<'_> {
             return Ok(());
         }
         if let Err(why) = self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, false)?)) {
-            let reports = ["cannot keep", "it may lack records", "deleted topics must leave"];
+            let mut reports = vec!["cannot keep", "it may lack records"];
+            reports.extend(demands.was_full.then_some("deleted topics must leave"));
             let is_report = |line: &Line| {
                 line.text.contains(topic) && reports.iter().any(|it| line.text.contains(it))
             };
@@ -100,7 +104,7 @@ impl Stage<'_> {
             }
             self.retry(JUDGE_MAX, &mut |it| Ok(it.undelete(topic, true)?))?;
             let given_up = self.ledger.records.iter_mut().filter(|it| it.topic == topic);
-            given_up.for_each(|it| it.offset = None);
+            given_up.for_each(|it| it.may_be_cut = true);
         }
         self.ledger.topics.insert(topic, TopicState::Exists);
         self.judge_topic(topic, loss, is_whole)
@@ -162,7 +166,10 @@ impl Stage<'_> {
         }
         for (index, offset) in self.ledger.acknowledged(topic) {
             let is_served = |index: usize| all.records.contains_key(&index);
-            if is_served(index) || self.ledger.is_superseded(index, &is_served) {
+            if is_served(index)
+                || self.ledger.is_superseded(index, &is_served)
+                || self.ledger.is_cut(index, &is_served)
+            {
                 continue;
             }
             let what = format!("{place} lacks the acknowledged record {index} at offset {offset}");
@@ -179,6 +186,8 @@ impl Stage<'_> {
                 _ => return Err(Miss::Wrong(what)),
             }
         }
+        // What has come back must stay.
+        all.records.keys().for_each(|index| self.ledger.records[*index].may_be_cut = false);
         match all.gap {
             Some((at, code)) if loss.is_none() => Err(format!("{place}: {code} at {at}").into()),
             _ => Ok(all),

@@ -30,6 +30,8 @@ pub(super) struct Sent {
     pub(super) transaction: Option<usize>,
     /// The offset at which the record was acknowledged with `acks=all`.
     pub(super) offset: Option<i64>,
+    /// Whether its partition came back with `--keep-gaps` after it was sent.
+    pub(super) may_be_cut: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +47,16 @@ impl Ledger {
     pub(super) fn acknowledged(&self, topic: &str) -> Vec<(usize, i64)> {
         let records = self.records.iter().enumerate().filter(|(_, sent)| sent.topic == topic);
         records.filter_map(|(index, sent)| Some((index, sent.offset?))).collect()
+    }
+
+    /// Whether a record belongs to the tail that `--keep-gaps` has given up. No record before a served one does.
+    pub(super) fn is_cut(&self, index: usize, is_served: &dyn Fn(usize) -> bool) -> bool {
+        let Sent { topic, may_be_cut, .. } = self.records[index];
+        let is_back = |later: usize| {
+            let sent = &self.records[later];
+            sent.topic == topic && sent.may_be_cut && is_served(later)
+        };
+        may_be_cut && !(index + 1..self.records.len()).any(is_back)
     }
 
     /// Whether compaction may have removed a record. `is_served` says whether the log has another one.

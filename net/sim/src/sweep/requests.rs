@@ -148,7 +148,7 @@ impl Stage<'_> {
         let key = if let Value::Keyed(key) = kind { Some(key) } else { None };
         let transaction = producer.map(|_| self.ledger.transactions.len() - 1);
         let value = values::make(topic, index, kind);
-        let sent = Sent { topic, key, value, transaction, offset: None };
+        let sent = Sent { topic, key, value, transaction, offset: None, may_be_cut: false };
         let batch = batch(&sent, producer, self.world.client_rt().wall_ms());
         self.ledger.records.push(sent);
         let data = PartitionProduceData { index: 0, records: Some(Records::Inline(&batch)) };
