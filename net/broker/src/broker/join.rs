@@ -53,6 +53,7 @@ impl Broker {
         // The first ACL may have come just before the registration, which keeps later ones out.
         enforces().map_err(BootError::Logins)?;
         let since = self.replica.take_removed();
+        kept::make_room_for_start(core).await;
         self.keep_deleted().await;
         self.clear_deleted(removed).await;
         self.clear_deleted(&since).await;

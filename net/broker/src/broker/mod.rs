@@ -112,8 +112,6 @@ impl Broker {
         let broker = Self::new(core, replica, dirs, incarnation).await;
         core.broker.begin(&broker);
         dir_failure::watch_for_hangs(&broker);
-        // The start may need the space of deleted topics.
-        kept::watch(core);
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();

@@ -80,6 +80,12 @@ impl Cluster {
     }
 
     fn boot(&mut self, node: usize) {
+        self.launch(node);
+        let is_ready = || CORES.with_borrow(|cores| cores.contains_key(&node));
+        assert!(self.world.run_until(Duration::from_secs(60), is_ready), "{:?}", self.errors);
+    }
+
+    fn launch(&mut self, node: usize) {
         let (role, listener) = match node {
             0 => ("controller", "CONTROLLER"),
             _ => ("broker", "PLAINTEXT"),
@@ -111,8 +117,6 @@ impl Cluster {
                 errors.borrow_mut().extend(ended.err().map(|error| error.to_string()));
             });
         }
-        let is_ready = || CORES.with_borrow(|cores| cores.contains_key(&node));
-        assert!(self.world.run_until(Duration::from_secs(60), is_ready), "{:?}", self.errors);
     }
 
     fn kill(&self, node: usize) {

@@ -1,6 +1,7 @@
 //! Removes the kept replicas of a log directory: after a purge, at the end of the grace period, and when its disk runs
-//! short of space. The last needs no controller, because that may be waiting for the same space. But without metadata,
-//! a log that an undeleted topic needs looks like any other, so a starting broker removes logs only as a last resort.
+//! short of space. The last needs no controller, because that may be waiting for the same space. But only the metadata
+//! shows which logs an undeleted topic needs, so nothing is removed before the broker has registered. On a full disk,
+//! the metadata log uses its reserve until then.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use engine::log::dir::{KeptLog, LogDir};
 use engine::rt::Space;
 use replication::controller::kept::{Deleted, State, TOPICS_MAX, grace_end};
 use replication::controller::restore::{Undelete, is_lost};
+use replication::image::Image;
 
 use super::record_event;
 use crate::broker::BrokerCore;
@@ -23,7 +25,7 @@ enum Cause {
     LackOfSpace(Space, u64),
 }
 
-/// Starts a task for each log directory that has kept logs and none yet. Call it on core 0.
+/// Starts a task for each log directory that has kept logs and none yet. Call it on core 0, after the registration.
 pub(in crate::broker) fn watch(core: &Rc<BrokerCore>) {
     for (index, dir) in core.dirs.iter().enumerate() {
         if !dir.contents().kept.deletions().is_empty()
@@ -34,19 +36,22 @@ pub(in crate::broker) fn watch(core: &Rc<BrokerCore>) {
     }
 }
 
+/// The rest of a start may need the space, also to keep the topics that were deleted since the stop.
+pub(in crate::broker) async fn make_room_for_start(core: &BrokerCore) {
+    for dir in &core.dirs {
+        if dir.failure().is_none() && !dir.contents().kept.deletions().is_empty() {
+            make_room(core, dir).await;
+        }
+    }
+}
+
 async fn run(core: Rc<BrokerCore>, index: usize) {
     let (dir, mut check_at) = (&core.dirs[index], core.rt.now());
-    let (kept, last_resort_at) = (&dir.contents().kept, core.rt.now() + METADATA_WAIT);
+    let kept = &dir.contents().kept;
     while !core.is_draining() && dir.failure().is_none() {
-        let has_metadata = core.joined.get().is_some();
-        let pause = if has_metadata {
-            make_room(&core, dir, RESERVE_MAX).await
-        } else if core.rt.now() >= last_resort_at {
-            make_room(&core, dir, RESERVE_FOR_START).await
-        } else {
-            PAUSE_MIN
-        };
-        if has_metadata && core.rt.now() >= check_at {
+        let pause = make_room(&core, dir).await;
+        // The grace period is a config, which a start publishes only after it has opened its logs.
+        if core.joined.get().is_some() && core.rt.now() >= check_at {
             check_at = core.rt.now() + PAUSE_MAX;
             remove_due(&core, dir).await;
             if kept.deletions().is_empty() {
@@ -59,14 +64,14 @@ async fn run(core: Rc<BrokerCore>, index: usize) {
 }
 
 /// Removes the oldest deletions while the disk is short of space. Returns how long the rest of it lasts at least.
-async fn make_room(core: &BrokerCore, dir: &LogDir, reserve_max: u64) -> Duration {
+async fn make_room(core: &BrokerCore, dir: &LogDir) -> Duration {
     let kept = &dir.contents().kept;
     // Some file systems free space in the background, and one shortage would then cost all deletions.
     let mut promised = 0;
     loop {
         let Ok(mut space) = core.rt.space(dir.path()).await else { return PAUSE_MAX };
         space.free_bytes = space.free_bytes.max(promised);
-        let mut reserve = (space.total_bytes / 10).min(reserve_max);
+        let mut reserve = (space.total_bytes / 10).min(RESERVE_MAX);
         if space.free_bytes <= reserve {
             // A disk may be that full for good, and then the removal of a small topic would gain nothing.
             for first in kept.deletions() {
@@ -78,7 +83,8 @@ async fn make_room(core: &BrokerCore, dir: &LogDir, reserve_max: u64) -> Duratio
         if spare > 0 && !space.lacks_inodes {
             return Duration::from_millis(spare / FILL_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX);
         }
-        let (image, deletions) = (core.image(), kept.deletions());
+        let Some(image) = newest_image(core) else { return PAUSE_MAX };
+        let deletions = kept.deletions();
         let is_coming_back = |log: &&KeptLog| Undelete::of(&image, log.topic_id).is_some();
         let mut candidates = deletions.iter().filter(|it| !unneeded(core, dir, it).is_empty());
         let oldest =
@@ -92,10 +98,15 @@ async fn make_room(core: &BrokerCore, dir: &LogDir, reserve_max: u64) -> Duratio
     }
 }
 
+/// The cores get the metadata only after the logs are open, and opening them may need space.
+fn newest_image(core: &BrokerCore) -> Option<Image> {
+    Some(core.broker.get()?.replica.image())
+}
+
 /// Returns the replicas of `first`'s deleted topic that this broker may remove for space. It must keep a replica if
 /// the topic was undeleted and the partition cannot fetch those records from another broker.
 fn unneeded(core: &BrokerCore, dir: &LogDir, first: &KeptLog) -> Vec<KeptLog> {
-    let (image, me) = (core.image(), core.node.id);
+    let (Some(image), me) = (newest_image(core), core.node.id) else { return Vec::new() };
     let mut logs = dir.contents().kept.of(first.topic_id, first.deleted_ms);
     let deleted =
         Deleted::of(&image, first.topic_id).filter(|it| it.deleted_ms == first.deleted_ms);
@@ -188,10 +199,6 @@ async fn remove(core: &BrokerCore, dir: &LogDir, first: &KeptLog, cause: Cause) 
 
 /// Several seconds of the fastest drives' writes, which leaves time for a removal.
 const RESERVE_MAX: u64 = 16 << 30;
-/// Enough for a start to get its metadata.
-const RESERVE_FOR_START: u64 = 64 << 20;
-/// A start that has no metadata after this time may be waiting for space.
-const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// Kept logs are small while the free space is this many times their size.
 const SMALL_SHARE: u64 = 8;
 /// The free space is checked often enough for a disk that fills this fast.

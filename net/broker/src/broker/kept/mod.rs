@@ -22,7 +22,7 @@ use replication::fact::Fact;
 use replication::image::{Delta, Image, Topic};
 use wire::msg::manage_tier::{KeptReplica, ManageTierResponse};
 
-pub(super) use self::expiry::watch;
+pub(super) use self::expiry::{make_room_for_start, watch};
 use super::BrokerCore;
 
 /// Whether the replicas of a topic are worth keeping. Only [`expiry`] looks at the time.
