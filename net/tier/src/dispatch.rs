@@ -38,7 +38,7 @@ impl Serve<TierCore> for ManageTier {
             let (tier, report) = (core.tier().ok(), &Report::default());
             let task = Task { core: &core, tier: tier.as_deref(), request: &request, report };
             match request.action {
-                action::LIST_KEPT | action::SETTLE_UNDELETED => {
+                part if action::is_part(part) => {
                     return deleted::serve_part(&core, &request).await.map(Box::new);
                 }
                 action::LIST_DELETED => {

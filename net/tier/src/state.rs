@@ -9,6 +9,7 @@ use engine::ids::BrokerId;
 use engine::tier::record::METADATA_TOPIC;
 use engine::tier::{Tier, TierJobError};
 use net_broker::broker::BrokerCore;
+use net_broker::coordinator::CoordinatorCore;
 use net_core::calls::Failure;
 use net_core::core::log_limit::LogLimit;
 use net_core::core::{Core, Layer};
@@ -27,6 +28,7 @@ use super::presence::Sharing;
 pub struct TierCore {
     base: Rc<Core>,
     pub broker: Rc<BrokerCore>,
+    pub(super) coordinator: Rc<CoordinatorCore>,
     pub(super) jobs: Jobs,
     /// Only core 0 has any.
     pub(super) feeds: Feeds,
@@ -42,10 +44,11 @@ pub struct TierCore {
 }
 
 impl TierCore {
-    pub fn new(broker: &Rc<BrokerCore>) -> Rc<Self> {
+    pub fn new(broker: &Rc<BrokerCore>, coordinator: &Rc<CoordinatorCore>) -> Rc<Self> {
         Rc::new(Self {
             base: Rc::<Core>::clone(broker),
             broker: Rc::clone(broker),
+            coordinator: Rc::clone(coordinator),
             jobs: Jobs::default(),
             feeds: Feeds::default(),
             fence: Fence::default(),

@@ -124,6 +124,15 @@ impl Shard {
         })
     }
 
+    /// The groups whose members subscribe to `topic`, which need not exist, and keep their own positions in it.
+    pub fn readers(&self, topic: &str) -> impl Iterator<Item = &str> {
+        // Other classic groups, such as those of Connect's workers, read nothing.
+        let consumes =
+            |it: &Group| it.classic.as_ref().is_none_or(|it| it.is_consumer() || it.is_empty());
+        let groups = self.groups.iter().filter(move |(_, it)| it.has_offsets() && consumes(it));
+        groups.filter(move |(_, it)| it.topics_read()(topic)).map(|(name, _)| &**name)
+    }
+
     /// The id, type and state of all groups, sorted by id. Types and states have Kafka's names.
     pub fn states(&self) -> impl Iterator<Item = (&str, &'static str, &'static str)> {
         self.groups.iter().map(|(name, group)| (&**name, group.kind(), group.state()))

@@ -45,7 +45,7 @@ fn may_undelete(cx: &Cx, request: &ManageTierRequest) -> bool {
 async fn manage(cx: &Cx, request: ManageTierRequest) -> TierManaged {
     // The jobs name all topics and groups, and a restore creates ACLs.
     if !matches!(request.action, action::DESCRIBE | action::LIST_DELETED)
-        && !(matches!(request.action, action::LIST_KEPT | action::SETTLE_UNDELETED)
+        && !(action::is_part(request.action)
             && cx.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER))
         && !cx.allows(Operation::Alter, ResourceKind::Cluster, CLUSTER)
     {

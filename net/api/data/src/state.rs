@@ -84,7 +84,7 @@ impl ApiCore {
             sessions: RefCell::new(super::fetch::session::new_cache(&base, me.clone())),
             meter: Meter::new(base.rt.now()),
             denials: Denials::default(),
-            tier: TierCore::new(&broker),
+            tier: TierCore::new(&broker, &coordinator),
             mirror: MirrorCore::new(&broker, &coordinator),
             registry,
             spare_fetches: SpareFutures::default(),

@@ -95,7 +95,8 @@ use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsHeartbeatCall,
 };
 use self::tier::{
-    CheckFence, ManageTier, SettleUndeleted, SubscribeCatalog, TrimRemoteMetadata, UpdateCatalog,
+    CheckFence, ListReaders, ManageTier, SettleUndeleted, SubscribeCatalog, TrimRemoteMetadata,
+    UpdateCatalog,
 };
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
@@ -177,6 +178,7 @@ macro_rules! every_call {
                 CheckFence -> tier::FenceChecked;
                 ManageTier -> tier::TierManaged;
                 SettleUndeleted -> tier::TierManaged;
+                ListReaders -> tier::TierManaged;
                 ListOffsets -> logs::FoundOffsets;
                 FindEpochEnds -> logs::EpochEnds;
                 ListProducers -> logs::Producers;

@@ -20,6 +20,9 @@ pub struct TrimRemoteMetadata(pub PartitionKey, pub i64);
 /// To the core that leads a partition of an undeleted topic: ends the transactions of this leader epoch and earlier ones.
 pub struct SettleUndeleted(pub PartitionKey, pub i32);
 
+/// To the core that leads this partition of `__consumer_offsets`: which of its groups have running consumers of the topic.
+pub struct ListReaders(pub i32, pub String);
+
 /// To core 0: whether another cluster was restored from this one's objects.
 pub struct CheckFence;
 

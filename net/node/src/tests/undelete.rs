@@ -7,6 +7,9 @@ use engine::rt::sim::{Crash, DiskOp};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
+use wire::msg::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use wire::msg::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
 use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
@@ -257,6 +260,61 @@ fn keep_gaps_brings_back_the_other_partitions_and_begins_a_lost_one_empty() {
     assert_eq!((first, listed(&node)), ((ErrorCode::NONE, 0), vec![]));
     // At its old offset, the group would skip that record.
     assert_eq!(offsets(&node), [("t".to_owned(), 0)]);
+}
+
+/// A member joins the group that is named after `topic` with the epoch 0, and leaves it with -1.
+fn heartbeat(node: &Whole, topic: &'static str, member_epoch: i32) {
+    let code = with_client(node, async move |client| {
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: topic,
+            member_id: "m",
+            member_epoch,
+            subscribed_topic_names: Some(vec![topic].into()),
+            rebalance_timeout_ms: 5_000,
+            topic_partitions: Some(Vec::new().into()),
+            ..Default::default()
+        };
+        let read = |cur: &mut Cursor<'_>| {
+            ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("valid").error_code
+        };
+        client.call(ApiKey::ConsumerGroupHeartbeat, 1, &request, read).await
+    });
+    assert_eq!(code, Some(0));
+}
+
+#[test]
+fn a_shorter_partition_does_not_come_back_under_a_running_consumer() {
+    let node = filled(&[]);
+    ["t", "other"].into_iter().for_each(|it| heartbeat(&node, it, 0));
+    delete_now(&node, "t");
+    // A whole topic has every position that a consumer can have.
+    assert_eq!(undelete(&node, "t", None), "");
+    delete_now(&node, "t");
+    lose_first_partition(&node);
+    let rejection = undelete_with_gaps(&node);
+    assert!(rejection.starts_with("the running consumers of group t would skip"), "{rejection}");
+    assert_eq!(read(&node, "t", 0).0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let (keeps_gaps, is_dry_run, new_name) = (true, true, Some("u".to_owned()));
+    let renamed =
+        ManageTierRequest { keeps_gaps, is_dry_run, new_name, ..request(action::UNDELETE, "t") };
+    assert_eq!(manage(&node, renamed).error_message, None);
+    heartbeat(&node, "t", -1);
+    assert!(undelete_with_gaps(&node).contains("t-0 completely, so it begins empty"));
+}
+
+#[test]
+fn a_start_on_a_disk_that_was_filled_meanwhile_removes_deleted_topics() {
+    let mut node = filled(&["odradek.journal.bytes=0"]);
+    delete_now(&node, "t");
+    wait(&node, 2);
+    let space =
+        node.on_node(|rt| async move { rt.space(Path::new("/data")).await }).expect("known");
+    node.crash(Crash::Kill);
+    let used = space.total_bytes - space.free_bytes;
+    node.world.set_disk(node.node, Path::new("/data"), |it| it.total_bytes = used);
+    node.boot();
+    wait(&node, 2);
+    assert_eq!(kept_dirs(&node), [""; 0]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The parts of an undelete that each broker does for its own replicas.
+//! The parts of an undelete that each broker does for its own replicas and groups.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,8 +12,9 @@ use engine::partition::{AppendOptions, Origin, Partition};
 use futures_util::future::{Either, select};
 use net_broker::broker::kept;
 use net_broker::broker::leadership::{self, Access};
+use net_broker::coordinator::CONSUMER_OFFSETS;
 use net_core::calls::Failure;
-use net_core::calls::tier::{SettleUndeleted, TierManaged};
+use net_core::calls::tier::{ListReaders, SettleUndeleted, TierManaged};
 use net_core::core::{Layer, Serve};
 use replication::controller::restore::Undelete;
 use replication::cores::PartitionKey;
@@ -44,13 +45,47 @@ pub(crate) async fn serve_part(
     }
     // This broker's metadata may be behind, so the error is one that the sender retries.
     let unknown = || Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let topic = request.source.parse().ok().map(TopicId);
-    let topic =
-        topic.filter(|id| Undelete::of(&core.image(), *id).is_some()).ok_or_else(unknown)?;
-    let key = PartitionKey { topic, partition: PartitionId(request.partition) };
+    let (image, is_listing) = (core.image(), request.action == action::LIST_READERS);
+    let topic = match is_listing {
+        true => image.topics().named(CONSUMER_OFFSETS).map(|it| it.id),
+        false => request
+            .source
+            .parse()
+            .ok()
+            .map(TopicId)
+            .filter(|id| Undelete::of(&image, *id).is_some()),
+    };
+    let key = PartitionKey {
+        topic: topic.ok_or_else(unknown)?,
+        partition: PartitionId(request.partition),
+    };
     let owner = core.partitions.location(key).ok_or_else(unknown)?.core;
-    let settled = core.call(owner, SettleUndeleted(key, request.leader_epoch)).await;
-    settled.map_err(|error| Failure::from_error(&error))?.map(|it| *it)
+    let done = match is_listing {
+        true => {
+            let topic = request.topic.clone().unwrap_or_default();
+            core.call(owner, ListReaders(request.partition, topic)).await
+        }
+        false => core.call(owner, SettleUndeleted(key, request.leader_epoch)).await,
+    };
+    done.map_err(|error| Failure::from_error(&error))?.map(|it| *it)
+}
+
+impl Serve<TierCore> for ListReaders {
+    fn serve(
+        core: Rc<TierCore>,
+        Self(shard, topic): Self,
+    ) -> impl Future<Output = TierManaged> + 'static {
+        lean::boxed(async move {
+            let host =
+                core.coordinator.groups.host(shard).map_err(|it| Failure::bare(it.into()))?;
+            let report = Report::default();
+            host.with(|it, _| {
+                it.readers(&topic).for_each(|id| report.note("group", id.to_owned()))
+            });
+            report.finish(String::new());
+            Ok(Box::new(report.response()))
+        })
+    }
 }
 
 /// The response has the count `end`, where the old records end, and a finding for each transaction. It has those also

@@ -10,6 +10,7 @@ use wire::msg::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
 };
+use wire::msg::manage_tier::action;
 use wire::msg::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetCommitResponse,
@@ -57,8 +58,11 @@ async fn restore_group(
             false => commit(job, coordinator, group).await,
         }
     });
+    // The old start offsets stay only until the undelete ends.
+    let can_wait =
+        |code| code == ErrorCode::NON_EMPTY_GROUP && job.request.action == action::UNDELETE;
     match restored.await {
-        Err(failure) if failure.code.is_retriable() => {
+        Err(failure) if failure.code.is_retriable() || can_wait(failure.code) => {
             return Err(format!("cannot restore the offsets of group {id}: {failure}"));
         }
         // The group's members may have come back too early, which is no reason to stop halfway.

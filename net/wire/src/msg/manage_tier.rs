@@ -33,6 +33,15 @@ pub mod action {
     /// Has the leader of an undeleted partition abort the transactions that were open at the deletion, and report where
     /// the old records end. The broker that runs the undelete sends it.
     pub const SETTLE_UNDELETED: i8 = 11;
+    /// Has the leader of a partition of `__consumer_offsets` name the groups that have running consumers of a topic,
+    /// with a finding for each. The broker that runs an undelete sends it.
+    pub const LIST_READERS: i8 = 12;
+
+    /// Whether one broker asks another for this, as a part of its own job.
+    #[must_use]
+    pub fn is_part(action: i8) -> bool {
+        matches!(action, LIST_KEPT | SETTLE_UNDELETED | LIST_READERS)
+    }
 }
 
 wire! {
@@ -60,13 +69,14 @@ wire! {
         keeps_everything: bool,
         /// Restore and undelete: the replication factor of all topics; -1 for the one that each had.
         replication_factor: i16 = -1,
-        /// Purge: the topic's name or id. Undelete: its name.
+        /// Purge: the topic's name or id. Undelete and list of readers: its name.
         topic: Option<String> [0.., tag 0] = None,
         /// Undelete: the name of the new topic, if it is not the old one.
         new_name: Option<String> [0.., tag 1] = None,
         /// Undelete: brings back only the remote segments, although the brokers should have the replicas too.
         is_from_store: bool [0.., tag 10],
         /// Settling: the partition, and its last leader epoch before the deletion.
+        /// List of readers: the partition of `__consumer_offsets`.
         partition: i32 [0.., tag 11],
         leader_epoch: i32 [0.., tag 12],
     }

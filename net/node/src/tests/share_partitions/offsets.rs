@@ -84,6 +84,7 @@ fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
         AlterShareGroupOffsetsRequestTopic,
     };
     use wire::msg::manage_tier::action;
+    use wire::msg::share_group_heartbeat::ShareGroupHeartbeatRequest;
 
     use crate::tests::{tier, undelete};
 
@@ -102,9 +103,24 @@ fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
         // The coordinator prunes its log meanwhile.
         site.rt.sleep(310 * SECOND).await;
     });
-    assert_eq!(
-        undelete::trouble(&tier::manage(&node, undelete::request(action::UNDELETE, "t"))),
-        ""
-    );
+    let heartbeat = |member_epoch| {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: "g",
+            member_id: "m",
+            member_epoch,
+            rack_id: None,
+            subscribed_topic_names: Some(vec!["other"].into()),
+        };
+        run(&node, async move |site| {
+            site.client().await.call(ApiKey::ShareGroupHeartbeat, 1, &request, |_| ()).await
+        });
+    };
+    let undelete =
+        || undelete::trouble(&tier::manage(&node, undelete::request(action::UNDELETE, "t")));
+    heartbeat(0);
+    let rejection = undelete();
+    assert!(rejection.starts_with("share group g has read topic t"), "{rejection}");
+    heartbeat(-1);
+    assert_eq!(undelete(), "");
     assert_eq!(run(&node, async |site| site.starts(vec![first_partition()]).await), [[3]]);
 }

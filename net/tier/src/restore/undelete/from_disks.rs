@@ -14,8 +14,8 @@ use wire::msg::manage_tier::{ManageTierRequest, TierTopic, action};
 use wire::record::backup::{BackupTopic, LostPartition, RestoredConfig, RestoredTopic};
 
 use super::{
-    begin, check_with_controller, conclude, create, destination, end, lost, read_records, readers,
-    shares,
+    begin, check_with_controller, conclude, create, destination, end, lost, members, read_records,
+    readers, shares,
 };
 use crate::check::Ledgers;
 use crate::deleted::{self, Holders};
@@ -79,6 +79,7 @@ pub(super) async fn run(
             report_remote_records(task, deleted, &configs, (&holders, &layout));
         }
         check_with_controller(task, &undelete, &new).await?;
+        check_groups(task, deleted, &new).await?;
         new.lost.iter().for_each(|it| lost::report(task, &new.name, it.index, &lost::remains(it)));
         describe(task, &new, deleted.id, (&holders, &layout), &segments);
     }
@@ -99,6 +100,7 @@ pub(super) async fn run(
                 if holders.lost(deleted.id, &layout).len() != new.lost.len() {
                     return Err("the brokers' replicas have changed during the copy".to_owned());
                 }
+                check_groups(task, deleted, &new).await?;
             }
         }
         create(task, &undelete, &new, old).await?;
@@ -114,6 +116,18 @@ pub(super) async fn run(
             "Brought back {what}, with its records, its configs and the offsets of its groups."
         ),
     })
+}
+
+/// Fails if running consumers would skip records.
+async fn check_groups(
+    task: Task<'_>,
+    deleted: &Deleted,
+    new: &RestoredTopic,
+) -> Result<(), String> {
+    if !new.lost.is_empty() {
+        members::check(task, &deleted.name, &new.name).await?;
+    }
+    shares::check(task, deleted).await
 }
 
 /// The replicas of the topic, if they suffice for every partition, or the operator accepts that they do not.

@@ -50,8 +50,8 @@ pub(super) fn remains(lost: &LostPartition) -> String {
 pub(super) fn report(task: Task<'_>, topic: &str, index: i32, remains: &str) {
     let text = format!(
         "no broker has kept {topic}-{index} completely, so it {remains}. Its groups are set back so that they skip no new \
-         records, and may read old ones again. Restart consumers that have kept running, because they still have their \
-         old positions"
+         records, and may read old ones again. Consumers that have no group, or store their offsets \
+         elsewhere, must go back too"
     );
     task.report.problem("lost_partition", text);
 }

@@ -14,6 +14,7 @@
 mod copy;
 mod from_disks;
 mod lost;
+mod members;
 mod readers;
 mod shares;
 
@@ -77,6 +78,7 @@ async fn from_store(job: Job<'_>, old: &str) -> Result<String, String> {
     let is_created = image.topics().get(undelete.copy).is_some();
     if !is_created {
         check_with_controller(job.into(), &undelete, &topic.new).await?;
+        members::check(job.into(), old, &undelete.name).await?;
     }
     let (name, segments) = (&undelete.name, report.count("segments", 0));
     let segments = words::count(segments as usize, "segment", "segments");
@@ -90,6 +92,8 @@ async fn from_store(job: Job<'_>, old: &str) -> Result<String, String> {
             let all = logs.flat_map(|(at, log)| log.segments.iter().map(|it| (*at, it.clone())));
             begin(job.into(), &undelete, &topic.new, old, (&all.collect::<Vec<_>>(), &mut ledgers))
                 .await?;
+            // Consumers may have started during the copy.
+            members::check(job.into(), old, name).await?;
         }
         create(job.into(), &undelete, &topic.new, old).await?;
         job.report.progress("aborting open transactions");

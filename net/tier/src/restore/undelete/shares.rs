@@ -18,6 +18,27 @@ use crate::manage::Task;
 use crate::restore::apply::{leader, persist};
 use crate::restore::groups;
 
+/// Fails if a share group that has read the topic has members, because it could not be given its start offsets.
+pub(super) async fn check(task: Task<'_>, deleted: &Deleted) -> Result<(), String> {
+    if task.core.image().topics().named(SHARE_GROUP_STATE).is_none() {
+        return Ok(());
+    }
+    let partitions = i32::try_from(deleted.partitions).unwrap_or(i32::MAX);
+    // A coordinator that fails must not keep the records away. It keeps the undelete from ending instead.
+    for (id, has_members) in share_groups(task).await.unwrap_or_default() {
+        if has_members
+            && starts(task, &id, deleted.id, partitions).await.is_ok_and(|it| !it.is_empty())
+        {
+            return Err(format!(
+                "share group {id} has read topic {}, and gets its start offsets back only while it has no members; \
+                 stop all its consumers and repeat the command",
+                deleted.name
+            ));
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn restore(
     task: Task<'_>,
     deleted: &Deleted,
@@ -30,7 +51,7 @@ pub(super) async fn restore(
     let (partitions, mut found) =
         (i32::try_from(deleted.partitions).unwrap_or(i32::MAX), Vec::new());
     let ends = replication::controller::restore::known_ends(&task.core.image(), heir);
-    for group_id in persist(task, async || share_groups(task).await).await.map_err(failed)? {
+    for (group_id, _) in persist(task, async || share_groups(task).await).await.map_err(failed)? {
         let starts = async |topic| {
             persist(task, async || starts(task, &group_id, topic, partitions).await)
                 .await
@@ -71,8 +92,9 @@ pub(super) async fn restore(
     groups::restore(task, &found).await
 }
 
-async fn share_groups(task: Task<'_>) -> Result<Vec<String>, Failure> {
-    let (image, mut ids) = (task.core.image(), Vec::new());
+/// For each share group, whether it has members.
+async fn share_groups(task: Task<'_>) -> Result<SortedMap<String, bool>, Failure> {
+    let (image, mut ids) = (task.core.image(), SortedMap::new());
     let Some(topic) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(ids) };
     let leaders = topic.partitions().map(|(partition, _)| leader(task, topic.id, partition.0));
     for broker in leaders.collect::<Result<SortedSet<_>, _>>()? {
@@ -84,10 +106,10 @@ async fn share_groups(task: Task<'_>) -> Result<Vec<String>, Failure> {
         let frame = task.core.send(broker, &request).await?;
         let listed: ListGroupsResponse<'_> = frame.read().map_err(Failure::network)?;
         Failure::check(listed.error_code)?;
-        ids.extend(listed.groups.iter().map(|it| it.group_id.to_owned()));
+        ids.extend(
+            listed.groups.iter().map(|it| (it.group_id.to_owned(), it.group_state != "Empty")),
+        );
     }
-    ids.sort();
-    ids.dedup();
     Ok(ids)
 }
 
