@@ -297,7 +297,7 @@ fn a_shorter_partition_does_not_come_back_under_a_running_consumer() {
     let (keeps_gaps, is_dry_run, new_name) = (true, true, Some("u".to_owned()));
     let renamed =
         ManageTierRequest { keeps_gaps, is_dry_run, new_name, ..request(action::UNDELETE, "t") };
-    assert_eq!(manage(&node, renamed).error_message, None);
+    assert!(manage(&node, renamed).summary.starts_with("Would bring back"));
     heartbeat(&node, "t", -1);
     assert!(undelete_with_gaps(&node).contains("t-0 completely, so it begins empty"));
 }

@@ -94,13 +94,14 @@ fn one_copy_of_the_isr_is_enough_and_none_is_not() {
 
 #[test]
 fn a_broker_without_metadata_removes_no_replica_for_space() {
-    let mut cluster = Cluster::start(&[KEEP_ALL]).filled();
+    let mut cluster = Cluster::start(&[KEEP_ALL]);
+    assert_eq!(cluster.produce(1, "x".repeat(900_000).leak()), ErrorCode::NONE);
     cluster.delete(1);
     let data = Path::new("/data");
     let space = cluster.on_disk(1, async move |rt| rt.space(data).await);
     (0..=1).for_each(|node| cluster.kill(node));
     let used = space.total_bytes - space.free_bytes;
-    cluster.world.set_disk(cluster.machines[1], data, |it| it.total_bytes = used);
+    cluster.world.set_disk(cluster.machines[1], data, |it| it.total_bytes = used + 1_000_000);
     cluster.launch(1);
     cluster.world.run_for(30 * SECOND);
     assert_eq!(cluster.dirs_of_t(1).len(), 1);
