@@ -292,7 +292,7 @@ fn a_shorter_partition_does_not_come_back_under_a_running_consumer() {
     delete_now(&node, "t");
     lose_first_partition(&node);
     let rejection = undelete_with_gaps(&node);
-    assert!(rejection.starts_with("the running consumers of group t would skip"), "{rejection}");
+    assert!(rejection.ends_with("Their groups: t"), "{rejection}");
     assert_eq!(read(&node, "t", 0).0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let (keeps_gaps, is_dry_run, new_name) = (true, true, Some("u".to_owned()));
     let renamed =
@@ -300,6 +300,23 @@ fn a_shorter_partition_does_not_come_back_under_a_running_consumer() {
     assert!(manage(&node, renamed).summary.starts_with("Would bring back"));
     heartbeat(&node, "t", -1);
     assert!(undelete_with_gaps(&node).contains("t-0 completely, so it begins empty"));
+}
+
+#[test]
+fn a_topic_does_not_come_back_under_a_consumer_of_its_successor() {
+    let node = filled(&[]);
+    delete_now(&node, "t");
+    let source = manage(&node, request(action::LIST_DELETED, "")).deleted[0].topic_id.to_string();
+    assert_eq!(with_client(&node, async |it| it.create("t", 1, &[]).await), ErrorCode::NONE);
+    heartbeat(&node, "t", 0);
+    wait(&node, 1);
+    delete_now(&node, "t");
+    let first = ManageTierRequest { source, ..request(action::UNDELETE, "t") };
+    let rejection = trouble(&manage(&node, first.clone()));
+    assert!(rejection.ends_with("Their groups: t"), "{rejection}");
+    heartbeat(&node, "t", -1);
+    assert_eq!(trouble(&manage(&node, first)), "");
+    assert_eq!(offsets(&node), [("t".to_owned(), 2)]);
 }
 
 #[test]

@@ -165,8 +165,8 @@ impl Holders {
                     "partition {index} had all its records only on brokers that have left the cluster; {REST}"
                 )),
                 (_, true) => Some(format!(
-                    "no broker that was in sync still has partition {index} completely, and one that \
-                     has removed it has an event that says why; {REST}"
+                    "no broker that was in sync still has partition {index} completely; {REST}. If a \
+                     broker has removed it, its log and the console's events say why"
                 )),
             }
         })

@@ -79,7 +79,7 @@ pub(super) async fn run(
             report_remote_records(task, deleted, &configs, (&holders, &layout));
         }
         check_with_controller(task, &undelete, &new).await?;
-        check_groups(task, deleted, &new).await?;
+        check_groups(task, deleted, &undelete, &new).await?;
         new.lost.iter().for_each(|it| lost::report(task, &new.name, it.index, &lost::remains(it)));
         describe(task, &new, deleted.id, (&holders, &layout), &segments);
     }
@@ -100,7 +100,7 @@ pub(super) async fn run(
                 if holders.lost(deleted.id, &layout).len() != new.lost.len() {
                     return Err("the brokers' replicas have changed during the copy".to_owned());
                 }
-                check_groups(task, deleted, &new).await?;
+                check_groups(task, deleted, &undelete, &new).await?;
             }
         }
         create(task, &undelete, &new, old).await?;
@@ -122,11 +122,10 @@ pub(super) async fn run(
 async fn check_groups(
     task: Task<'_>,
     deleted: &Deleted,
+    undelete: &Undelete,
     new: &RestoredTopic,
 ) -> Result<(), String> {
-    if !new.lost.is_empty() {
-        members::check(task, &deleted.name, &new.name).await?;
-    }
+    members::check(task, undelete, &deleted.name, !new.lost.is_empty()).await?;
     shares::check(task, deleted).await
 }
 

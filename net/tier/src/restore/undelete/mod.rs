@@ -78,7 +78,7 @@ async fn from_store(job: Job<'_>, old: &str) -> Result<String, String> {
     let is_created = image.topics().get(undelete.copy).is_some();
     if !is_created {
         check_with_controller(job.into(), &undelete, &topic.new).await?;
-        members::check(job.into(), old, &undelete.name).await?;
+        members::check(job.into(), &undelete, old, true).await?;
     }
     let (name, segments) = (&undelete.name, report.count("segments", 0));
     let segments = words::count(segments as usize, "segment", "segments");
@@ -93,7 +93,7 @@ async fn from_store(job: Job<'_>, old: &str) -> Result<String, String> {
             begin(job.into(), &undelete, &topic.new, old, (&all.collect::<Vec<_>>(), &mut ledgers))
                 .await?;
             // Consumers may have started during the copy.
-            members::check(job.into(), old, name).await?;
+            members::check(job.into(), &undelete, old, true).await?;
         }
         create(job.into(), &undelete, &topic.new, old).await?;
         job.report.progress("aborting open transactions");

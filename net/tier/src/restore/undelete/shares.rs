@@ -31,7 +31,7 @@ pub(super) async fn check(task: Task<'_>, deleted: &Deleted) -> Result<(), Strin
         {
             return Err(format!(
                 "share group {id} has read topic {}, and gets its start offsets back only while it has no members; \
-                 stop all its consumers and repeat the command",
+                 stop all its consumers, also those of other topics, and repeat the command",
                 deleted.name
             ));
         }
