@@ -1,7 +1,7 @@
 //! A deleted topic comes back on a single node. [`super::data_loss`] has the tests with replicas.
 
 use std::assert_matches;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use engine::rt::sim::{Crash, DiskOp};
 use wire::api_key::ApiKey;
@@ -55,6 +55,15 @@ fn lose_first_partition(node: &Whole) {
     let dir = kept_dirs(node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
     let path = Path::new("/data").join(dir);
     node.on_node(|rt| async move { rt.remove_dir_all(&path).await }).expect("it exists");
+}
+
+/// Keeps the replica of `t-0` from getting a new id, by a directory whose path it returns.
+pub(super) fn obstruct_first_partition(node: &Whole) -> PathBuf {
+    let dir = kept_dirs(node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
+    let obstacle = Path::new("/data").join(dir).join("partition.metadata.tmp");
+    let path = obstacle.clone();
+    node.on_node(|rt| async move { rt.create_dir_all(&path.join("x")).await }).expect("it is made");
+    obstacle
 }
 
 /// Restarts the node so that it cannot open `t-0`.
@@ -353,10 +362,7 @@ fn a_restart_on_a_nearly_full_disk_removes_no_replica_that_an_undeleted_topic_ne
     let records = read(&node, "t", 1);
     delete_now(&node, "t");
     wait(&node, 1);
-    let dir = kept_dirs(&node).into_iter().find(|it| it.starts_with("t-0")).expect("it is kept");
-    let obstacle = Path::new("/data").join(dir).join("partition.metadata.tmp");
-    let path = obstacle.clone();
-    node.on_node(|rt| async move { rt.create_dir_all(&path.join("x")).await }).expect("it is made");
+    let obstacle = obstruct_first_partition(&node);
     assert!(undelete(&node, "t", None).contains("not finished"));
     let ballast = obstacle.with_file_name("ballast");
     node.on_node(|rt| async move { rt.replace_file(&ballast, &vec![1; 4 << 20]).await })

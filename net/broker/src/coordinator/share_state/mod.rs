@@ -17,8 +17,9 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use coordinator::group::ShareStateFailure;
-use coordinator::share_state::{Key, Shard, StateSettings};
+use coordinator::share_state::{Key, Operation, Shard, StateSettings};
 use engine::compress::{Codec, Compression};
+use engine::ids::TopicId;
 use engine::partition::Partition;
 use futures_util::future::{Either, select};
 use lean::join_all;
@@ -26,6 +27,7 @@ use net_core::calls::Failure;
 use net_core::calls::share_state::{ShareStateCall, StateOutcomes};
 use net_core::core::Serve;
 use net_core::core::deadlines::millis;
+use replication::controller::restore::Undelete;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -100,8 +102,12 @@ impl Serve<CoordinatorCore> for ShareStateCall {
             let operations = parts.into_iter().map(async |(shard, of, operation)| {
                 let no_host = |error| Failure::from_error(&error);
                 let host = core.share_states.hosts.serving(shard).map_err(no_host)?;
-                let is_read = matches!(operation, coordinator::share_state::Operation::Summary);
-                let is_kept = || is_read && super::kept::keeps_share_state(core, of.topic);
+                // An undelete reads the state of the deleted topic, and then deletes it.
+                let is_kept = || match operation {
+                    Operation::Summary => super::kept::keeps_share_state(core, of.topic),
+                    Operation::Delete => Undelete::of(&core.image(), TopicId(of.topic)).is_some(),
+                    _ => false,
+                };
                 if !route::exists(core, of) && !is_kept() {
                     return Err(Failure::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
                 }

@@ -88,18 +88,22 @@ fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
 
     use crate::tests::{tier, undelete};
 
-    let node = queue(2, 1, &[], &[]);
-    run(&node, async |site| {
-        site.start_coordinator().await;
-        site.produce(0, 1, 5).await;
-        let start = AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 3 };
+    async fn start_at(site: &Site, start_offset: i64) {
+        let start = AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset };
         let topic =
             AlterShareGroupOffsetsRequestTopic { topic_name: "t", partitions: vec![start].into() };
         let request = AlterShareGroupOffsetsRequest { group_id: "g", topics: vec![topic].into() };
         let client = &mut site.client().await;
         client.call(ApiKey::AlterShareGroupOffsets, 0, &request, |_| ()).await;
+    }
+
+    let mut node = queue(2, 1, &[], &[]);
+    run(&node, async |site| {
+        site.start_coordinator().await;
+        site.produce(0, 1, 5).await;
+        start_at(site, 3).await;
         assert_eq!(site.starts(vec![first_partition()]).await, [[3]]);
-        assert!(undelete::delete(client, "t").await.is_ok());
+        assert!(undelete::delete(&mut site.client().await, "t").await.is_ok());
         // The coordinator prunes its log meanwhile.
         site.rt.sleep(310 * SECOND).await;
     });
@@ -121,6 +125,17 @@ fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
     let rejection = undelete();
     assert!(rejection.starts_with("share group g has read topic t"), "{rejection}");
     heartbeat(-1);
-    assert_eq!(undelete(), "");
+    // A file that cannot be written keeps the first attempt from ending.
+    let obstacle = undelete::obstruct_first_partition(&node);
+    assert!(undelete().contains("not finished"));
     assert_eq!(run(&node, async |site| site.starts(vec![first_partition()]).await), [[3]]);
+    run(&node, async |site| start_at(site, 4).await);
+    node.on_node(|rt| async move { rt.remove_dir_all(&obstacle).await }).expect("it is kept");
+    node.crash(engine::rt::sim::Crash::Kill);
+    node.boot();
+    assert_eq!(
+        undelete::trouble(&tier::manage(&node, undelete::request(action::UNDELETE, "t"))),
+        ""
+    );
+    assert_eq!(run(&node, async |site| site.starts(vec![first_partition()]).await), [[4]]);
 }

@@ -1,11 +1,14 @@
 //! Gives share groups the start offsets that they had in the deleted topic. Their coordinators still have those under
-//! its old id.
+//! its old id, until a group has got them. So a repeated undelete sets back only the groups that began by themselves.
 
 use engine::ids::{BrokerId, TopicId};
 use lean::{SortedMap, SortedSet};
 use net_broker::coordinator::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, partition_of};
 use net_core::calls::Failure;
 use replication::controller::kept::Deleted;
+use wire::msg::delete_share_group_state::{
+    self as delete, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, DeleteStateData,
+};
 use wire::msg::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use wire::msg::read_share_group_state_summary::{
@@ -24,19 +27,28 @@ pub(super) async fn check(task: Task<'_>, deleted: &Deleted) -> Result<(), Strin
         return Ok(());
     }
     let partitions = i32::try_from(deleted.partitions).unwrap_or(i32::MAX);
-    // A coordinator that fails must not keep the records away. It keeps the undelete from ending instead.
-    for (id, has_members) in share_groups(task).await.unwrap_or_default() {
-        if has_members
-            && starts(task, &id, deleted.id, partitions).await.is_ok_and(|it| !it.is_empty())
-        {
-            return Err(format!(
-                "share group {id} has read topic {}, and gets its start offsets back only while it has no members; \
-                 stop all its consumers, also those of other topics, and repeat the command",
-                deleted.name
-            ));
+    let running = persist(task, async || {
+        for (id, has_members) in share_groups(task).await? {
+            if has_members && !starts(task, &id, deleted.id, partitions).await?.is_empty() {
+                return Ok(Some(id));
+            }
         }
+        Ok(None)
+    });
+    let name = &deleted.name;
+    match running.await {
+        Ok(None) => Ok(()),
+        Ok(Some(id)) => Err(format!(
+            "share group {id} has read topic {name}, and gets its start offsets back only while it has no members; \
+             stop all its consumers, also those of other topics, and repeat the command"
+        )),
+        // The undelete then does not end until the groups have their offsets.
+        Err(_) if task.request.keeps_gaps => Ok(()),
+        Err(why) => Err(format!(
+            "cannot find out whether running share groups would skip records of topic {name}: {why}; \
+             --keep-gaps brings it back before they have their start offsets"
+        )),
     }
-    Ok(())
 }
 
 pub(super) async fn restore(
@@ -48,48 +60,45 @@ pub(super) async fn restore(
         return Ok(());
     }
     let failed = |why: Failure| format!("cannot read the offsets of the share groups: {why}");
-    let (partitions, mut found) =
-        (i32::try_from(deleted.partitions).unwrap_or(i32::MAX), Vec::new());
+    let partitions = i32::try_from(deleted.partitions).unwrap_or(i32::MAX);
     let ends = replication::controller::restore::known_ends(&task.core.image(), heir);
-    for (group_id, _) in persist(task, async || share_groups(task).await).await.map_err(failed)? {
+    let restore_one = async |group_id: String| {
         let starts = async |topic| {
             persist(task, async || starts(task, &group_id, topic, partitions).await)
                 .await
                 .map_err(failed)
         };
-        let mut old = starts(deleted.id).await?;
+        let old = starts(deleted.id).await?;
         if old.is_empty() {
-            continue;
+            return Ok(());
         }
-        for (partition, end) in &ends {
-            if let Some(start) = old.get_mut(partition) {
-                *start = (*start).min(*end);
-            }
-        }
-        // An earlier attempt may have restored the group, which may have gone on since.
         let new = starts(heir).await?;
-        let is_ahead = old.iter().any(|(partition, start)| new.get(partition) > Some(start));
-        if is_ahead {
-            let text = format!(
-                "share group {group_id} already reads the topic, and may have skipped records; to give it its old \
-                 start offsets, reset it by partition to {old:?}"
-            );
-            task.report.problem("group_left_out", text);
-            continue;
-        }
-        old.retain(|partition, start| new.get(partition) != Some(start));
+        let wanted =
+            old.iter().map(|(index, start)| (*index, *ends.get(index).unwrap_or(start).min(start)));
+        let changed = wanted.filter(|(index, start)| new.get(index) != Some(start));
         let offset = |(partition, offset)| BackupOffset {
             topic_id: heir.0,
             partition,
             offset,
             ..Default::default()
         };
-        let offsets: Vec<_> = old.into_iter().map(offset).collect();
+        let offsets: Vec<_> = changed.map(offset).collect();
         if !offsets.is_empty() {
-            found.push(BackupGroup { group_id, is_share_group: true, offsets });
+            let group = BackupGroup { group_id: group_id.clone(), is_share_group: true, offsets };
+            groups::restore(task, &[group]).await?;
         }
+        let forgotten =
+            persist(task, async || forget(task, &group_id, deleted.id, partitions).await).await;
+        forgotten.map_err(|why| {
+            format!("cannot delete the old offsets of share group {group_id}: {why}")
+        })
+    };
+    let mut outcome = Ok(());
+    for (group_id, _) in persist(task, async || share_groups(task).await).await.map_err(failed)? {
+        // One group's members must not keep the others from their offsets.
+        outcome = outcome.and(restore_one(group_id).await);
     }
-    groups::restore(task, &found).await
+    outcome
 }
 
 /// For each share group, whether it has members.
@@ -123,6 +132,44 @@ async fn check_sees_all(task: Task<'_>, broker: BrokerId) -> Result<(), Failure>
     Failure::check(response.error_code).map_err(|it| Failure::new(it.code, remedy))
 }
 
+/// The partitions of a topic, by the broker that stores a group's state of them.
+fn by_coordinator(
+    task: Task<'_>,
+    group_id: &str,
+    topic: TopicId,
+    partitions: i32,
+) -> Result<SortedMap<BrokerId, Vec<i32>>, Failure> {
+    let (image, mut by_broker) = (task.core.image(), SortedMap::<BrokerId, Vec<_>>::new());
+    let Some(states) = image.topics().named(SHARE_GROUP_STATE) else { return Ok(by_broker) };
+    for partition in 0..partitions {
+        let shard =
+            partition_of(&format!("{group_id}:{topic}:{partition}"), states.partition_count());
+        by_broker.entry(leader(task, states.id, shard)?).or_default().push(partition);
+    }
+    Ok(by_broker)
+}
+
+/// Deletes a group's state in a topic.
+async fn forget(
+    task: Task<'_>,
+    group_id: &str,
+    topic: TopicId,
+    partitions: i32,
+) -> Result<(), Failure> {
+    for (broker, wanted) in by_coordinator(task, group_id, topic, partitions)? {
+        let partitions =
+            wanted.into_iter().map(|partition| delete::PartitionData { partition }).collect();
+        let topics = vec![DeleteStateData { topic_id: topic.0, partitions }].into();
+        let frame =
+            task.core.send(broker, &DeleteShareGroupStateRequest { group_id, topics }).await?;
+        let response: DeleteShareGroupStateResponse<'_> = frame.read().map_err(Failure::network)?;
+        for result in &response.results {
+            result.partitions.iter().try_for_each(|it| Failure::check(it.error_code))?;
+        }
+    }
+    Ok(())
+}
+
 /// The start offsets that a group has in a topic, by partition.
 async fn starts(
     task: Task<'_>,
@@ -130,18 +177,13 @@ async fn starts(
     topic: TopicId,
     partitions: i32,
 ) -> Result<SortedMap<i32, i64>, Failure> {
-    let (image, mut starts) = (task.core.image(), SortedMap::new());
-    let Some(states) = image.topics().named(SHARE_GROUP_STATE) else { return Ok(starts) };
-    let mut by_broker = SortedMap::<BrokerId, Vec<_>>::new();
-    for partition in 0..partitions {
-        let shard =
-            partition_of(&format!("{group_id}:{topic}:{partition}"), states.partition_count());
-        let wanted = PartitionData { partition, leader_epoch: -1 };
-        by_broker.entry(leader(task, states.id, shard)?).or_default().push(wanted);
-    }
-    for (broker, wanted) in by_broker {
-        let topics =
-            vec![ReadStateSummaryData { topic_id: topic.0, partitions: wanted.into() }].into();
+    let mut starts = SortedMap::new();
+    for (broker, wanted) in by_coordinator(task, group_id, topic, partitions)? {
+        let partitions = wanted
+            .into_iter()
+            .map(|partition| PartitionData { partition, leader_epoch: -1 })
+            .collect();
+        let topics = vec![ReadStateSummaryData { topic_id: topic.0, partitions }].into();
         let frame =
             task.core.send(broker, &ReadShareGroupStateSummaryRequest { group_id, topics }).await?;
         let response: ReadShareGroupStateSummaryResponse<'_> =
