@@ -3,7 +3,7 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   cli.input("the newest record\n", "produce", "overview");
   await until(async () => {
     const { charts, status } = (await api("GET", "/")).body;
-    return charts.traffic.bytes_in_per_s.length > 0 && status.partitions.single_copy > 0;
+    return charts.traffic?.bytes_in_per_s.length > 0 && status.partitions.single_copy > 0;
   });
   await open("/");
   const { status } = (await api("GET", "/")).body;
