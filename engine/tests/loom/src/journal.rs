@@ -21,6 +21,10 @@ mod replay {
     pub type Outcome = ();
 }
 
+mod wipe {
+    pub type Step = ();
+}
+
 mod writer {
     pub type Writer = ();
 }
