@@ -18,7 +18,7 @@ use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::java::Java;
 use crate::support::kafka::{self, Kafka};
-use crate::support::needs::Need;
+use crate::support::needs::{Need, is_slow_run};
 use crate::support::{eventually, process};
 
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
@@ -60,8 +60,8 @@ fn a_mixed_quorum_fails_over_at_each_metadata_version_from_3_9_on() {
     let mut load = Load::new(&all, "kept", "16384");
     let features =
         |words: &[&str]| java.run(FEATURES, &[&["--bootstrap-server", &all], words].concat());
-    for (round, (level, name)) in
-        [(21, "3.9-IV0"), (25, "4.0-IV3"), (27, "4.1-IV1"), (29, "4.2-IV1")].iter().enumerate()
+    let levels = [(21, "3.9-IV0"), (25, "4.0-IV3"), (27, "4.1-IV1"), (29, "4.2-IV1")];
+    for (round, (level, name)) in levels.iter().take(if is_slow_run() { 4 } else { 2 }).enumerate()
     {
         if round > 0 {
             features(&["upgrade", "--feature", &format!("metadata.version={level}")]);

@@ -90,8 +90,12 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
     blocked(crate::kill_brokers::nothing_acknowledged_is_lost_when_brokers_are_killed);
 }
 
+/// The same test with io_uring always runs.
 #[test]
 fn transactions_outlive_a_killed_broker() {
+    if is_left_to_slow_run() {
+        return;
+    }
     blocked(crate::librdkafka::transactions::open_and_decided_transactions_outlive_a_killed_broker);
 }
 

@@ -265,9 +265,11 @@ fn counts_and_lengths_that_lie() {
         b"\xff\xff\xff\xff\x07",
         b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff",
     ];
-    for target in targets() {
+    // Many versions have the same fields, so the short form gives each of them a quarter of the lies.
+    let stride = if std::env::var_os("ODRADEK_SLOW").is_some() { 1 } else { 4 };
+    for (nth, target) in targets().into_iter().enumerate() {
         for at in 0..target.valid.len() {
-            for lie in lies {
+            for lie in lies.into_iter().skip(nth / 2 % stride).step_by(stride) {
                 // Try the false count both in place of the bytes and inserted before them.
                 let (head, tail) = target.valid.split_at(at);
                 let behind = tail.get(lie.len()..).unwrap_or_default();

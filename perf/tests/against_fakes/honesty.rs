@@ -73,29 +73,33 @@ fn an_honest_broker_passes() {
 
 #[test]
 fn every_lie_is_caught_and_called_by_its_name() {
-    for text in [RAW, CLIENT] {
+    let check = |text, lie| {
+        let result = run(text, &FakeBroker::start(lie, no_delay));
+        let truth = result.truth.expect("read back");
+        let count = match lie {
+            Lie::Lose => truth.lost,
+            Lie::Repeat => truth.duplicated,
+            Lie::Reorder => truth.reordered,
+            _ => truth.corrupted,
+        };
+        assert!(count > 0, "{lie:?}: {truth:?}");
+        assert!(!result.faults().is_empty(), "{lie:?} is no fault");
+        // No other kind of fault is reported, except that a corrupted record also counts as
+        // lost, as does one that is still held back at the end.
+        let named = [truth.lost, truth.duplicated, truth.reordered, truth.corrupted];
+        let kinds = named.iter().filter(|count| **count > 0).count();
+        let expected = match lie {
+            Lie::Reorder | Lie::Corrupt | Lie::CorruptAndReseal => 1..=2,
+            _ => 1..=1,
+        };
+        assert!(expected.contains(&kinds), "{lie:?}: {truth:?}");
+    };
+    // The runs mostly wait.
+    std::thread::scope(|scope| {
         for lie in [Lie::Lose, Lie::Repeat, Lie::Reorder, Lie::Corrupt, Lie::CorruptAndReseal] {
-            let result = run(text, &FakeBroker::start(lie, no_delay));
-            let truth = result.truth.expect("read back");
-            let count = match lie {
-                Lie::Lose => truth.lost,
-                Lie::Repeat => truth.duplicated,
-                Lie::Reorder => truth.reordered,
-                _ => truth.corrupted,
-            };
-            assert!(count > 0, "{lie:?}: {truth:?}");
-            assert!(!result.faults().is_empty(), "{lie:?} is no fault");
-            // No other kind of fault is reported, except that a corrupted record also counts as
-            // lost, as does one that is still held back at the end.
-            let named = [truth.lost, truth.duplicated, truth.reordered, truth.corrupted];
-            let kinds = named.iter().filter(|count| **count > 0).count();
-            let expected = match lie {
-                Lie::Reorder | Lie::Corrupt | Lie::CorruptAndReseal => 1..=2,
-                _ => 1..=1,
-            };
-            assert!(expected.contains(&kinds), "{lie:?}: {truth:?}");
+            scope.spawn(move || [RAW, CLIENT].map(|text| check(text, lie)));
         }
-    }
+    });
 }
 
 #[test]

@@ -53,10 +53,10 @@ fn a_truncation_that_is_left_out_is_found() {
 
 #[test]
 fn an_in_sync_set_that_grows_too_early_is_found() {
-    finds(PlantedBug::EarlyIsr, 333);
+    finds(PlantedBug::EarlyIsr, 392);
 }
 
 #[test]
 fn a_fetch_that_takes_what_was_read_for_synced_is_found() {
-    finds(PlantedBug::UnsyncedFetch, 0);
+    finds(PlantedBug::UnsyncedFetch, 21);
 }

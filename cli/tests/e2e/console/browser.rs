@@ -8,7 +8,7 @@ use super::{AS_ADMIN, LIMIT, cluster};
 use crate::support::broker::{Broker, binary};
 use crate::support::client::create_topic;
 use crate::support::fetched::fetched;
-use crate::support::needs::{Need, chromium, is_left_to_slow_run};
+use crate::support::needs::{Need, chromium, is_left_to_slow_run, is_slow_run};
 use crate::support::{process, seccomp};
 
 const PLAYWRIGHT: &str = "playwright-core@1.66.1";
@@ -42,9 +42,14 @@ fn go_through(logins: bool) {
     node.args([&chromium(), &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
     node.env("NODE_PATH", modules).env("ODRADEK_PASSWORD", "admin");
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address()).env("MIRROR_SOURCE", source.address());
+    // The other pages use the same scripts and forms, and the tests of the routes always request them.
+    let steps = if is_slow_run() { 8 } else { 5 };
+    if !is_slow_run() {
+        node.env("ODRADEK_STEPS", "nodes,topics,records,groups,overview");
+    }
     let out = seccomp::without_netlink(|| process::run(node, b"", 6 * LIMIT)).expect_success();
     println!("{out}");
-    assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 8, "{out}");
+    assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), steps, "{out}");
 }
 
 /// The folder with the modules that drive the browser.

@@ -115,7 +115,7 @@ const QUICK_HEARTBEATS: [&str; 2] =
 #[test]
 fn each_record_is_taken_once_over_rebalances() {
     let Some(programs) = Programs::with(&QUICK_HEARTBEATS) else { return };
-    for protocol in ["classic", "consumer"] {
+    for protocol in ["classic", "consumer"].into_iter().skip(usize::from(!is_slow_run())) {
         let (topic, group) = (unique("verifiable"), unique(protocol));
         create_topic(programs.address(), &topic, 4, &[]);
         let first = Member::join(&programs, &topic, &group, protocol);

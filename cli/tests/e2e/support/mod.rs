@@ -58,10 +58,10 @@ static BEFORE_MAIN: extern "C" fn() = before_main;
 extern "C" fn before_main() {
     needs::clear_list();
     // These tests wait for sessions, disks and JVMs more than they compute, so a small machine runs
-    // four for each CPU. Cargo's configuration could only give a fixed number.
+    // six for each CPU. Cargo's configuration could only give a fixed number.
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
         let cpus = thread::available_parallelism().map_or(1, usize::from);
-        let threads = cpus.max((4 * cpus).min(8));
+        let threads = cpus.max((6 * cpus).min(12));
         // SAFETY: no other thread exists yet.
         unsafe { std::env::set_var("RUST_TEST_THREADS", threads.to_string()) };
     }
