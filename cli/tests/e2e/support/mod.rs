@@ -58,10 +58,10 @@ static BEFORE_MAIN: extern "C" fn() = before_main;
 extern "C" fn before_main() {
     needs::clear_list();
     // These tests wait for sessions, disks and JVMs more than they compute, so a small machine runs
-    // six for each CPU. Cargo's configuration could only give a fixed number.
+    // five for each CPU. Cargo's configuration could only give a fixed number. The slow forms compute more.
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
         let cpus = thread::available_parallelism().map_or(1, usize::from);
-        let threads = cpus.max((6 * cpus).min(12));
+        let threads = cpus.max(if needs::is_slow_run() { 4 } else { (5 * cpus).min(10) });
         // SAFETY: no other thread exists yet.
         unsafe { std::env::set_var("RUST_TEST_THREADS", threads.to_string()) };
     }
