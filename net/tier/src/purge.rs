@@ -6,6 +6,7 @@ use engine::tier::record::{RemoteSegment, SegmentId};
 use lean::SortedMap;
 use operations::words;
 use replication::controller::kept::Deleted;
+use replication::controller::restore::Undelete;
 use replication::controller::tier::deleted_at;
 use replication::image::Image;
 
@@ -13,7 +14,7 @@ use super::check::Ledgers;
 use super::delete::delete_all;
 use super::deleted;
 use super::manage::{Job, Task};
-use super::restore::{abandon_undelete, purge_replicas};
+use super::restore::{abandon_undelete, give_up_undelete, purge_replicas};
 
 pub(super) async fn run(task: Task<'_>) -> Result<String, String> {
     let wanted = task.request.topic.as_deref().ok_or("the request names no topic")?;
@@ -24,6 +25,9 @@ pub(super) async fn run(task: Task<'_>) -> Result<String, String> {
         return purge_segments(task.with_store().map_err(|_| deleted::not_kept(wanted))?, wanted)
             .await;
     };
+    if let Some(undelete) = kept.heir(&image).and_then(|it| Undelete::of(&image, it.id)) {
+        return give_up_undelete(task, &undelete).await;
+    }
     let what = format!("the replicas of topic {} with id {}", kept.name, kept.id);
     let tiered = deleted_at(&image, kept.id).map(|_| task.with_store()).transpose()?;
     if tiered.is_some() {

@@ -1,6 +1,7 @@
 //! The topics that no client can delete, whatever its rights: the brokers' own, and those that an operator has protected.
 
 use super::kept::older_node;
+use super::restore::{Undelete, origin_of};
 use super::{Controller, ErrorKind, Rejection};
 use crate::features::SERVES_REGISTRY;
 use crate::image::{ConfigMap, ConfigResource, Topic};
@@ -30,6 +31,15 @@ impl Controller {
                 "{name} cannot be deleted, because the schema registry of broker {} uses it. To delete \
                  it anyway, first remove odradek.registry.listener from every broker.",
                 broker.id
+            ));
+        }
+        // Share groups may still have their start offsets only under the old topic's id.
+        if let Some((old, _)) = origin_of(&self.image, topic.id)
+            && Undelete::of(&self.image, topic.id).is_some()
+        {
+            return forbidden(format!(
+                "Topic {name} cannot be deleted until its undelete has finished. Repeat `odradek topic \
+                 undelete`, or give the rest up with `odradek topic purge {old}`."
             ));
         }
         self.check_unprotected(name)

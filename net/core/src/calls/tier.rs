@@ -21,7 +21,8 @@ pub struct TrimRemoteMetadata(pub PartitionKey, pub i64);
 pub struct SettleUndeleted(pub PartitionKey, pub i32);
 
 /// To the core that leads this partition of `__consumer_offsets`: which of its groups have running consumers of the topic.
-pub struct ListReaders(pub i32, pub String);
+/// Without a topic, it lists the share groups.
+pub struct ListReaders(pub i32, pub Option<String>);
 
 /// To core 0: whether another cluster was restored from this one's objects.
 pub struct CheckFence;

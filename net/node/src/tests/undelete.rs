@@ -381,6 +381,19 @@ fn a_restart_on_a_nearly_full_disk_removes_no_replica_that_an_undeleted_topic_ne
 }
 
 #[test]
+fn a_purge_gives_up_an_undelete_that_cannot_finish() {
+    let node = filled(&[]);
+    delete_now(&node, "t");
+    wait(&node, 1);
+    obstruct_first_partition(&node);
+    assert!(undelete(&node, "t", None).contains("not finished"));
+    assert_eq!(with_client(&node, async |it| delete(it, "t").await), ErrorCode::POLICY_VIOLATION);
+    assert!(manage(&node, request(action::PURGE, "t")).summary.starts_with("Gave up the rest"));
+    assert_eq!(listed(&node), []);
+    delete_now(&node, "t");
+}
+
+#[test]
 fn a_partition_in_a_failed_log_directory_is_not_given_up() {
     let mut node = super::dir_moves::two(1);
     let write_both = async |client: &mut Client| {

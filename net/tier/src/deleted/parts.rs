@@ -19,7 +19,7 @@ use net_core::core::{Layer, Serve};
 use replication::controller::restore::Undelete;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
-use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
+use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, TierFinding, action};
 
 use crate::TierCore;
 use crate::report::Report;
@@ -61,10 +61,7 @@ pub(crate) async fn serve_part(
     };
     let owner = core.partitions.location(key).ok_or_else(unknown)?.core;
     let done = match is_listing {
-        true => {
-            let topic = request.topic.clone().unwrap_or_default();
-            core.call(owner, ListReaders(request.partition, topic)).await
-        }
+        true => core.call(owner, ListReaders(request.partition, request.topic.clone())).await,
         false => core.call(owner, SettleUndeleted(key, request.leader_epoch)).await,
     };
     done.map_err(|error| Failure::from_error(&error))?.map(|it| *it)
@@ -78,12 +75,20 @@ impl Serve<TierCore> for ListReaders {
         lean::boxed(async move {
             let host =
                 core.coordinator.groups.host(shard).map_err(|it| Failure::bare(it.into()))?;
-            let report = Report::default();
-            host.with(|it, _| {
-                it.readers(&topic).for_each(|id| report.note("group", id.to_owned()))
+            let found = |kind: &str, id: &str| TierFinding {
+                kind: kind.to_owned(),
+                is_problem: false,
+                message: id.to_owned(),
+            };
+            let findings = host.with(|it, _| match &topic {
+                Some(topic) => it.readers(topic).map(|id| found("", id)).collect(),
+                None => it
+                    .states()
+                    .filter(|it| it.1 == "share")
+                    .map(|(id, _, state)| found(state, id))
+                    .collect(),
             });
-            report.finish(String::new());
-            Ok(Box::new(report.response()))
+            Ok(Box::new(ManageTierResponse { is_done: true, findings, ..Default::default() }))
         })
     }
 }

@@ -59,10 +59,9 @@ async fn restore_group(
         }
     });
     // The old start offsets stay only until the undelete ends.
-    let can_wait =
-        |code| code == ErrorCode::NON_EMPTY_GROUP && job.request.action == action::UNDELETE;
+    let can_wait = job.request.action == action::UNDELETE;
     match restored.await {
-        Err(failure) if failure.code.is_retriable() || can_wait(failure.code) => {
+        Err(failure) if failure.code.is_retriable() || can_wait => {
             return Err(format!("cannot restore the offsets of group {id}: {failure}"));
         }
         // The group's members may have come back too early, which is no reason to stop halfway.

@@ -31,7 +31,7 @@ use self::plan::{Plan, Topic};
 pub(super) use self::rebuild::rebuild;
 use self::source::Source;
 pub(super) use self::source::{confirm, resume};
-pub(super) use self::undelete::{abandon_undelete, purge_replicas, undelete};
+pub(super) use self::undelete::{abandon_undelete, give_up_undelete, purge_replicas, undelete};
 use super::folder::KAFKA;
 use super::inventory::Inventory;
 use super::manage::Job;

@@ -34,7 +34,8 @@ pub mod action {
     /// the old records end. The broker that runs the undelete sends it.
     pub const SETTLE_UNDELETED: i8 = 11;
     /// Has the leader of a partition of `__consumer_offsets` name the groups that have running consumers of a topic,
-    /// with a finding for each. The broker that runs an undelete sends it.
+    /// with a finding for each. Without a topic it names all share groups, and the findings' kinds are their states.
+    /// The broker that runs an undelete sends it.
     pub const LIST_READERS: i8 = 12;
 
     /// Whether one broker asks another for this, as a part of its own job.

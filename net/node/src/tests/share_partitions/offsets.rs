@@ -128,6 +128,8 @@ fn an_undeleted_topic_has_the_start_offsets_that_it_had() {
     // A file that cannot be written keeps the first attempt from ending.
     let obstacle = undelete::obstruct_first_partition(&node);
     assert!(undelete().contains("not finished"));
+    let deletion = run(&node, async |site| undelete::delete(&mut site.client().await, "t").await);
+    assert_eq!(deletion, wire::error_code::ErrorCode::POLICY_VIOLATION);
     assert_eq!(run(&node, async |site| site.starts(vec![first_partition()]).await), [[3]]);
     run(&node, async |site| start_at(site, 4).await);
     node.on_node(|rt| async move { rt.remove_dir_all(&obstacle).await }).expect("it is kept");

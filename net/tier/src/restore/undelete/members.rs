@@ -1,13 +1,13 @@
 //! Keeps a topic from coming back under running consumers whose positions do not fit it. They do not read their committed
 //! offsets again, and would skip the records below those positions.
 
-use engine::ids::TopicId;
 use net_broker::coordinator::CONSUMER_OFFSETS;
 use net_core::calls::Failure;
 use operations::words;
 use replication::controller::kept::Deleted;
 use replication::controller::restore::Undelete;
-use wire::msg::manage_tier::{ManageTierRequest, action};
+use replication::image::Image;
+use wire::msg::manage_tier::{ManageTierRequest, TierFinding, action};
 
 use crate::deleted::{self, call_part};
 use crate::manage::Task;
@@ -24,19 +24,13 @@ pub(super) async fn check(
     let image = deleted::current_image(task).await?;
     let last = Deleted::all(&image).into_iter().rfind(|it| it.name == *name);
     let may_be_wrong = last.is_some_and(|it| it.id != *source) || is_shorter && old == name;
-    let Some(offsets) = image.topics().named(CONSUMER_OFFSETS).filter(|_| may_be_wrong) else {
+    if !may_be_wrong {
         return Ok(());
-    };
-    let mut groups = Vec::new();
-    for shard in (0..).take(offsets.partition_count()) {
-        let found = persist(task, async || readers(task, (offsets.id, shard), name).await).await;
-        groups.extend(found.map_err(|why| {
-            format!(
-                "cannot find out whether running consumers would skip records of topic {name}; {OTHER_NAME}. \
-                 The coordinator of {CONSUMER_OFFSETS}-{shard} fails with: {why}"
-            )
-        })?);
     }
+    let found = persist(task, async || list(task, &image, Some(name)).await).await.map_err(|why| {
+        format!("cannot find out whether running consumers would skip records of topic {name}, so {OTHER_NAME}: {why}")
+    })?;
+    let mut groups: Vec<_> = found.into_iter().map(|it| it.message).collect();
     if groups.is_empty() {
         return Ok(());
     }
@@ -49,16 +43,28 @@ pub(super) async fn check(
     ))
 }
 
-async fn readers(
+/// The groups with running consumers of `topic`, or else all share groups. ListGroups would silently miss those whose
+/// coordinator moves, so each partition of the offsets topic has to respond.
+pub(super) async fn list(
     task: Task<'_>,
-    (offsets, partition): (TopicId, i32),
-    topic: &str,
-) -> Result<Vec<String>, Failure> {
-    let (action, topic) = (action::LIST_READERS, Some(topic.to_owned()));
-    let request = ManageTierRequest { action, topic, partition, ..Default::default() };
-    let response = call_part(task.core, leader(task, offsets, partition)?, &request).await?;
-    Failure::check(response.error_code)?;
-    Ok(response.findings.into_iter().map(|it| it.message).collect())
+    image: &Image,
+    topic: Option<&str>,
+) -> Result<Vec<TierFinding>, Failure> {
+    let mut groups = Vec::new();
+    let Some(offsets) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(groups) };
+    for partition in (0..).take(offsets.partition_count()) {
+        let (action, topic) = (action::LIST_READERS, topic.map(str::to_owned));
+        let request = ManageTierRequest { action, topic, partition, ..Default::default() };
+        let listing = async {
+            let response =
+                call_part(task.core, leader(task, offsets.id, partition)?, &request).await?;
+            Failure::check(response.error_code).map(|()| response.findings)
+        };
+        let named =
+            |why: Failure| Failure::new(why.code, format!("{CONSUMER_OFFSETS}-{partition}: {why}"));
+        groups.extend(listing.await.map_err(named)?);
+    }
+    Ok(groups)
 }
 
 const OTHER_NAME: &str = "choose a new name with --as";

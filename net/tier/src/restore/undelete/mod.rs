@@ -166,6 +166,21 @@ pub(crate) async fn purge_replicas(task: Task<'_>, topic: TopicId) -> Result<(),
     commit(task, step.step(phase::PURGED, RestoredTopic::default())).await
 }
 
+/// Ends an undelete that has created its topic, and cannot finish.
+pub(crate) async fn give_up_undelete(
+    task: Task<'_>,
+    undelete: &Undelete,
+) -> Result<String, String> {
+    let what = format!("the rest of the undelete as topic {}, which stays as it is", undelete.name);
+    if task.request.is_dry_run {
+        return Ok(format!("Would give up {what}. Nothing was changed."));
+    }
+    end(task, undelete).await?;
+    task.core.is_sweep_due.set(true);
+    logging::info!("gave up {what}");
+    Ok(format!("Gave up {what}."))
+}
+
 /// Before a purge of `topic`: ends the undelete that needs its segments, which then creates no topic.
 pub(crate) async fn abandon_undelete(
     job: Task<'_>,

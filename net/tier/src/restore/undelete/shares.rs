@@ -1,22 +1,23 @@
 //! Gives share groups the start offsets that they had in the deleted topic. Their coordinators still have those under
 //! its old id, until a group has got them. So a repeated undelete sets back only the groups that began by themselves.
 
+use std::time::Duration;
+
 use engine::ids::{BrokerId, TopicId};
-use lean::{SortedMap, SortedSet};
-use net_broker::coordinator::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, partition_of};
+use lean::SortedMap;
+use net_broker::coordinator::{SHARE_GROUP_STATE, partition_of};
 use net_core::calls::Failure;
 use replication::controller::kept::Deleted;
 use wire::msg::delete_share_group_state::{
     self as delete, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, DeleteStateData,
 };
-use wire::msg::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use wire::msg::read_share_group_state_summary::{
     PartitionData, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse,
     ReadStateSummaryData,
 };
 use wire::record::backup::{BackupGroup, BackupOffset};
 
+use super::members;
 use crate::manage::Task;
 use crate::restore::apply::{leader, persist};
 use crate::restore::groups;
@@ -45,8 +46,8 @@ pub(super) async fn check(task: Task<'_>, deleted: &Deleted) -> Result<(), Strin
         // The undelete then does not end until the groups have their offsets.
         Err(_) if task.request.keeps_gaps => Ok(()),
         Err(why) => Err(format!(
-            "cannot find out whether running share groups would skip records of topic {name}: {why}; \
-             --keep-gaps brings it back before they have their start offsets"
+            "cannot find out whether running share groups would skip records of topic {name}, and only \
+             --keep-gaps brings it back before they have their start offsets: {why}"
         )),
     }
 }
@@ -93,43 +94,25 @@ pub(super) async fn restore(
             format!("cannot delete the old offsets of share group {group_id}: {why}")
         })
     };
-    let mut outcome = Ok(());
+    task.report.progress("restoring the offsets of the share groups");
+    let (mut outcome, mut give_up) = (Ok(()), None);
     for (group_id, _) in persist(task, async || share_groups(task).await).await.map_err(failed)? {
-        // One group's members must not keep the others from their offsets.
+        // One group's members must not keep the others from their offsets. But each group waits for a coordinator
+        // that is down, so the rest is soon left to the repetition.
+        let began = task.core.rt.now();
+        if give_up.is_some_and(|at| began >= at) {
+            break;
+        }
         outcome = outcome.and(restore_one(group_id).await);
+        give_up = give_up.or(outcome.is_err().then(|| began + AFTER_FAILURE_MAX));
     }
     outcome
 }
 
 /// For each share group, whether it has members.
 async fn share_groups(task: Task<'_>) -> Result<SortedMap<String, bool>, Failure> {
-    let (image, mut ids) = (task.core.image(), SortedMap::new());
-    let Some(topic) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(ids) };
-    let leaders = topic.partitions().map(|(partition, _)| leader(task, topic.id, partition.0));
-    for broker in leaders.collect::<Result<SortedSet<_>, _>>()? {
-        if task.core.authorizer.is_on() {
-            check_sees_all(task, broker).await?;
-        }
-        let request =
-            ListGroupsRequest { types_filter: vec!["share"].into(), ..Default::default() };
-        let frame = task.core.send(broker, &request).await?;
-        let listed: ListGroupsResponse<'_> = frame.read().map_err(Failure::network)?;
-        Failure::check(listed.error_code)?;
-        ids.extend(
-            listed.groups.iter().map(|it| (it.group_id.to_owned(), it.group_state != "Empty")),
-        );
-    }
-    Ok(ids)
-}
-
-/// Without DESCRIBE on the cluster, ListGroups leaves groups out and reports no error. This request does.
-async fn check_sees_all(task: Task<'_>, broker: BrokerId) -> Result<(), Failure> {
-    let request = DescribeLogDirsRequest { topics: Some(Vec::new().into()), ..Default::default() };
-    let frame = task.core.send(broker, &request).await?;
-    let response: DescribeLogDirsResponse<'_> = frame.read().map_err(Failure::network)?;
-    let remedy = "make the brokers' principal a super user, or give it DESCRIBE on the cluster and READ on \
-                  the share groups and the topic";
-    Failure::check(response.error_code).map_err(|it| Failure::new(it.code, remedy))
+    let groups = members::list(task, &task.core.image(), None).await?;
+    Ok(groups.into_iter().map(|it| (it.message, it.kind != "Empty")).collect())
 }
 
 /// The partitions of a topic, by the broker that stores a group's state of them.
@@ -197,3 +180,5 @@ async fn starts(
     }
     Ok(starts)
 }
+
+const AFTER_FAILURE_MAX: Duration = Duration::from_secs(20);
