@@ -26,7 +26,7 @@ pub(super) async fn run(task: Task<'_>) -> Result<String, String> {
             .await;
     };
     if let Some(undelete) = kept.heir(&image).and_then(|it| Undelete::of(&image, it.id)) {
-        return give_up_undelete(task, &undelete).await;
+        return give_up_undelete(task, &kept, &undelete).await;
     }
     let what = format!("the replicas of topic {} with id {}", kept.name, kept.id);
     let tiered = deleted_at(&image, kept.id).map(|_| task.with_store()).transpose()?;

@@ -33,7 +33,7 @@ impl Controller {
                 broker.id
             ));
         }
-        // Share groups may still have their start offsets only under the old topic's id.
+        // Groups may still have their offsets only under the old topic's id.
         if let Some((old, _)) = origin_of(&self.image, topic.id)
             && Undelete::of(&self.image, topic.id).is_some()
         {

@@ -94,6 +94,13 @@ impl Shard {
         // The tombstones follow in the log, so a crash leaves an offset twice rather than not at all.
         moved.len() + self.topic_deleted_in(group, topic, id)
     }
+
+    /// Whether a group that stays has offsets of the topic `id`, under any name.
+    #[must_use]
+    pub fn has_offsets_in(&self, id: Uuid) -> bool {
+        let mut groups = self.groups.values().filter(|it| !it.is_deleting);
+        groups.any(|it| it.offsets.with_hidden().any(|(_, _, offset)| offset.topic_id == id))
+    }
 }
 
 const HIDDEN: &str = "deleted:";

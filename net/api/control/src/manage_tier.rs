@@ -49,7 +49,8 @@ async fn manage(cx: &Cx, request: ManageTierRequest) -> TierManaged {
             && cx.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER))
         && !cx.allows(Operation::Alter, ResourceKind::Cluster, CLUSTER)
     {
-        return Err(Failure::bare(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+        let text = "this command needs ALTER on the cluster";
+        return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, text));
     }
     if request.action == action::UNDELETE && !may_undelete(cx, &request) {
         let text = "an undelete needs READ on the deleted topic's name, and CREATE on the new one";

@@ -3,16 +3,18 @@
 //! Groups' offsets move by themselves. The state of share partitions stays under the old topic id, from where the
 //! undelete reads the start offsets.
 
+use std::pin::pin;
 use std::rc::Rc;
 
 use coordinator::group::TopicFate;
 use engine::ids::TopicId;
+use futures_util::future::{Either, select};
 use net_core::core::Core;
 use replication::controller::kept::{self, Deleted};
-use replication::controller::restore::{Undelete, known_ends};
+use replication::controller::restore::{Undelete, known_ends, origin_of};
 use wire::primitives::Uuid;
 
-use super::Host;
+use super::{CoordinatorCore, Host, NoCoordinator};
 
 pub(super) fn fate_of(core: &Core, id: Uuid) -> TopicFate {
     let image = core.image();
@@ -40,6 +42,23 @@ pub(super) async fn follow_fates(host: &Host) {
     let fate_of = |id| fate_of(&core, id);
     host.walk(&mut host.rt.pace(), &mut |shard, _, group| shard.follow_fates(group, &fate_of))
         .await;
+}
+
+impl CoordinatorCore {
+    /// Returns once a shard has durably moved its groups' offsets to the undeleted topic `heir`.
+    pub async fn move_offsets(&self, shard: i32, heir: TopicId) -> Result<(), NoCoordinator> {
+        let host = self.groups.host(shard)?;
+        // This core's metadata may be behind.
+        let (TopicId(origin), _) = origin_of(&self.image(), heir).ok_or(NoCoordinator::Loading)?;
+        follow_fates(&host).await;
+        // A write that fails takes the move back, and the read is then repeated on the old state.
+        let is_moved = pin!(host.read(|it| !it.has_offsets_in(origin)));
+        match select(is_moved, self.rt.sleep(host.commit_timeout())).await {
+            Either::Left((Ok(true), _)) => host.check_serving(),
+            Either::Left((Err(why), _)) => Err(why),
+            _ => Err(NoCoordinator::Loading),
+        }
+    }
 }
 
 /// No host may have served the groups when a topic was deleted or undeleted.

@@ -95,8 +95,8 @@ use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsHeartbeatCall,
 };
 use self::tier::{
-    CheckFence, ListReaders, ManageTier, SettleUndeleted, SubscribeCatalog, TrimRemoteMetadata,
-    UpdateCatalog,
+    CheckFence, ListReaders, ManageTier, SettleOffsets, SettleUndeleted, SubscribeCatalog,
+    TrimRemoteMetadata, UpdateCatalog,
 };
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
@@ -179,6 +179,7 @@ macro_rules! every_call {
                 ManageTier -> tier::TierManaged;
                 SettleUndeleted -> tier::TierManaged;
                 ListReaders -> tier::TierManaged;
+                SettleOffsets -> tier::TierManaged;
                 ListOffsets -> logs::FoundOffsets;
                 FindEpochEnds -> logs::EpochEnds;
                 ListProducers -> logs::Producers;

@@ -1,5 +1,6 @@
 //! The calls of tiered storage.
 
+use engine::ids::TopicId;
 use engine::partition::{CatalogUpdate, Subscription};
 use engine::rt::Instant;
 use engine::tier::TierJobError;
@@ -23,6 +24,9 @@ pub struct SettleUndeleted(pub PartitionKey, pub i32);
 /// To the core that leads this partition of `__consumer_offsets`: which of its groups have running consumers of the topic.
 /// Without a topic, it lists the share groups.
 pub struct ListReaders(pub i32, pub Option<String>);
+
+/// To the same core: moves the offsets of that partition's groups to this undeleted topic.
+pub struct SettleOffsets(pub i32, pub TopicId);
 
 /// To core 0: whether another cluster was restored from this one's objects.
 pub struct CheckFence;

@@ -381,6 +381,30 @@ fn a_restart_on_a_nearly_full_disk_removes_no_replica_that_an_undeleted_topic_ne
 }
 
 #[test]
+fn an_undelete_ends_only_when_the_groups_have_their_offsets() {
+    let mut node = filled(&[]);
+    delete_now(&node, "t");
+    wait(&node, 1);
+    let path = Path::new("/data/__consumer_offsets-0/partition.metadata");
+    let restart_with = |node: &mut Whole, text: Vec<u8>| {
+        node.on_node(|rt| async move { rt.replace_file(path, &text).await })
+            .expect("it is written");
+        assert!(node.stop().iter().all(Result::is_ok));
+        node.boot();
+    };
+    let intact =
+        node.on_node(|rt| async move { rt.read_file(path, 100).await }).expect("it exists");
+    restart_with(&mut node, b"version: 9\n".to_vec());
+    let unfinished = undelete(&node, "t", None);
+    assert!(unfinished.contains("groups do not have their offsets yet"), "{unfinished}");
+    assert_eq!(read(&node, "t", 1).0, ErrorCode::NONE);
+    assert_eq!(with_client(&node, async |it| delete(it, "t").await), ErrorCode::POLICY_VIOLATION);
+    restart_with(&mut node, intact.to_vec());
+    assert_eq!(undelete(&node, "t", None), "");
+    assert_eq!(offsets(&node), [("t".to_owned(), 2)]);
+}
+
+#[test]
 fn a_purge_gives_up_an_undelete_that_cannot_finish() {
     let node = filled(&[]);
     delete_now(&node, "t");
@@ -388,7 +412,9 @@ fn a_purge_gives_up_an_undelete_that_cannot_finish() {
     obstruct_first_partition(&node);
     assert!(undelete(&node, "t", None).contains("not finished"));
     assert_eq!(with_client(&node, async |it| delete(it, "t").await), ErrorCode::POLICY_VIOLATION);
-    assert!(manage(&node, request(action::PURGE, "t")).summary.starts_with("Gave up the rest"));
+    let purged = manage(&node, request(action::PURGE, "t"));
+    assert!(purged.summary.starts_with("Gave up the rest"), "{purged:?}");
+    assert!(trouble(&purged).contains("may stay open"), "{purged:?}");
     assert_eq!(listed(&node), []);
     delete_now(&node, "t");
 }

@@ -14,7 +14,7 @@ use net_broker::broker::kept;
 use net_broker::broker::leadership::{self, Access};
 use net_broker::coordinator::CONSUMER_OFFSETS;
 use net_core::calls::Failure;
-use net_core::calls::tier::{ListReaders, SettleUndeleted, TierManaged};
+use net_core::calls::tier::{ListReaders, SettleOffsets, SettleUndeleted, TierManaged};
 use net_core::core::{Layer, Serve};
 use replication::controller::restore::Undelete;
 use replication::cores::PartitionKey;
@@ -45,24 +45,25 @@ pub(crate) async fn serve_part(
     }
     // This broker's metadata may be behind, so the error is one that the sender retries.
     let unknown = || Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let (image, is_listing) = (core.image(), request.action == action::LIST_READERS);
-    let topic = match is_listing {
-        true => image.topics().named(CONSUMER_OFFSETS).map(|it| it.id),
-        false => request
-            .source
-            .parse()
-            .ok()
-            .map(TopicId)
-            .filter(|id| Undelete::of(&image, *id).is_some()),
+    let (image, partition) = (core.image(), request.partition);
+    let heir = request.source.parse().ok().map(TopicId);
+    let heir = heir.filter(|id| Undelete::of(&image, *id).is_some()).ok_or_else(unknown);
+    let locate = |topic| {
+        let key = PartitionKey { topic, partition: PartitionId(partition) };
+        Ok::<_, Failure>((core.partitions.location(key).ok_or_else(unknown)?.core, key))
     };
-    let key = PartitionKey {
-        topic: topic.ok_or_else(unknown)?,
-        partition: PartitionId(request.partition),
-    };
-    let owner = core.partitions.location(key).ok_or_else(unknown)?.core;
-    let done = match is_listing {
-        true => core.call(owner, ListReaders(request.partition, request.topic.clone())).await,
-        false => core.call(owner, SettleUndeleted(key, request.leader_epoch)).await,
+    let coordinator = || locate(image.topics().named(CONSUMER_OFFSETS).ok_or_else(unknown)?.id);
+    let done = match request.action {
+        action::LIST_READERS => {
+            core.call(coordinator()?.0, ListReaders(partition, request.topic.clone())).await
+        }
+        action::SETTLE_OFFSETS => {
+            core.call(coordinator()?.0, SettleOffsets(partition, heir?)).await
+        }
+        _ => {
+            let (owner, key) = locate(heir?)?;
+            core.call(owner, SettleUndeleted(key, request.leader_epoch)).await
+        }
     };
     done.map_err(|error| Failure::from_error(&error))?.map(|it| *it)
 }
@@ -89,6 +90,21 @@ impl Serve<TierCore> for ListReaders {
                     .collect(),
             });
             Ok(Box::new(ManageTierResponse { is_done: true, findings, ..Default::default() }))
+        })
+    }
+}
+
+impl Serve<TierCore> for SettleOffsets {
+    fn serve(
+        core: Rc<TierCore>,
+        Self(shard, heir): Self,
+    ) -> impl Future<Output = TierManaged> + 'static {
+        lean::boxed(async move {
+            core.coordinator
+                .move_offsets(shard, heir)
+                .await
+                .map_err(|it| Failure::bare(it.into()))?;
+            Ok(Box::new(ManageTierResponse { is_done: true, ..Default::default() }))
         })
     }
 }

@@ -62,7 +62,13 @@ async fn restore_group(
     let can_wait = job.request.action == action::UNDELETE;
     match restored.await {
         Err(failure) if failure.code.is_retriable() || can_wait => {
-            return Err(format!("cannot restore the offsets of group {id}: {failure}"));
+            let hint = match failure.code {
+                ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                    ", for which the brokers' principal needs READ on the group and the topic"
+                }
+                _ => "",
+            };
+            return Err(format!("cannot restore the offsets of group {id}{hint}: {failure}"));
         }
         // The group's members may have come back too early, which is no reason to stop halfway.
         Err(failure) => job.report.problem(

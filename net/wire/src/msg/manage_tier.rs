@@ -37,11 +37,13 @@ pub mod action {
     /// with a finding for each. Without a topic it names all share groups, and the findings' kinds are their states.
     /// The broker that runs an undelete sends it.
     pub const LIST_READERS: i8 = 12;
+    /// Has the leader of a partition of `__consumer_offsets` move its groups' offsets to an undeleted topic.
+    pub const SETTLE_OFFSETS: i8 = 13;
 
     /// Whether one broker asks another for this, as a part of its own job.
     #[must_use]
     pub fn is_part(action: i8) -> bool {
-        matches!(action, LIST_KEPT | SETTLE_UNDELETED | LIST_READERS)
+        matches!(action, LIST_KEPT | SETTLE_UNDELETED | LIST_READERS | SETTLE_OFFSETS)
     }
 }
 
@@ -77,7 +79,7 @@ wire! {
         /// Undelete: brings back only the remote segments, although the brokers should have the replicas too.
         is_from_store: bool [0.., tag 10],
         /// Settling: the partition, and its last leader epoch before the deletion.
-        /// List of readers: the partition of `__consumer_offsets`.
+        /// List of readers, and settling of offsets: the partition of `__consumer_offsets`.
         partition: i32 [0.., tag 11],
         leader_epoch: i32 [0.., tag 12],
     }

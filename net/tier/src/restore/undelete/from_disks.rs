@@ -106,7 +106,7 @@ pub(super) async fn run(
         create(task, &undelete, &new, old).await?;
         let shares = shares::restore(task, deleted, undelete.copy).await;
         finish_all(task, &new, deleted.id, (&holders, &layout)).await?;
-        shares?;
+        shares.and(members::settle(task, undelete.copy).await)?;
         end(task, &undelete).await
     };
     conclude(task, steps.await, &what)?;
@@ -116,6 +116,33 @@ pub(super) async fn run(
             "Brought back {what}, with its records, its configs and the offsets of its groups."
         ),
     })
+}
+
+/// Ends an undelete that has created its topic and cannot finish, without waiting for the groups.
+pub(crate) async fn give_up(
+    task: Task<'_>,
+    deleted: &Deleted,
+    undelete: &Undelete,
+) -> Result<String, String> {
+    let (name, topic_id) = (undelete.name.clone(), undelete.copy.0);
+    let what =
+        format!("the rest of the undelete as topic {name}, whose groups may lack their offsets");
+    if task.request.is_dry_run {
+        return Ok(format!("Would give up {what}. Nothing was changed."));
+    }
+    let layout = deleted.layout(&task.core.image()).unwrap_or_default();
+    let new = RestoredTopic { name, topic_id, ..RestoredTopic::default() };
+    if let Err(why) = finish_all(task, &new, deleted.id, (&Holders::default(), &layout)).await {
+        let text = format!(
+            "transactions that were open at the deletion may stay open and stop read_committed consumers; if the topic \
+             is to stay, abort those that Kafka's `kafka-transactions find-hanging` shows. {why}"
+        );
+        task.report.problem("open_transactions", text);
+    }
+    end(task, undelete).await?;
+    task.core.is_sweep_due.set(true);
+    logging::info!("gave up {what}");
+    Ok(format!("Gave up {what}."))
 }
 
 /// Fails if running consumers would skip records.

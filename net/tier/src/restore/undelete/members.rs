@@ -1,6 +1,9 @@
-//! Keeps a topic from coming back under running consumers whose positions do not fit it. They do not read their committed
+//! What an undelete asks of the group coordinators.
+//!
+//! A topic must not come back under running consumers whose positions do not fit it. They do not read their committed
 //! offsets again, and would skip the records below those positions.
 
+use engine::ids::TopicId;
 use net_broker::coordinator::CONSUMER_OFFSETS;
 use net_core::calls::Failure;
 use operations::words;
@@ -43,28 +46,51 @@ pub(super) async fn check(
     ))
 }
 
-/// The groups with running consumers of `topic`, or else all share groups. ListGroups would silently miss those whose
-/// coordinator moves, so each partition of the offsets topic has to respond.
+/// The groups with running consumers of `topic`, or else all share groups.
 pub(super) async fn list(
     task: Task<'_>,
     image: &Image,
     topic: Option<&str>,
 ) -> Result<Vec<TierFinding>, Failure> {
-    let mut groups = Vec::new();
-    let Some(offsets) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(groups) };
+    let (action, topic) = (action::LIST_READERS, topic.map(str::to_owned));
+    ask_all(task, image, ManageTierRequest { action, topic, ..Default::default() }).await
+}
+
+/// Waits until all consumer groups have their offsets under `heir`. A coordinator that came back only after the heir's
+/// own deletion would drop them.
+pub(super) async fn settle(task: Task<'_>, heir: TopicId) -> Result<(), String> {
+    let request = ManageTierRequest {
+        action: action::SETTLE_OFFSETS,
+        source: heir.to_string(),
+        ..Default::default()
+    };
+    let settled =
+        persist(task, async || ask_all(task, &task.core.image(), request.clone()).await).await;
+    settled
+        .map(drop)
+        .map_err(|why| format!("some consumer groups do not have their offsets yet: {why}"))
+}
+
+/// ListGroups would silently miss a group whose coordinator moves, so each partition of the offsets topic has to respond.
+async fn ask_all(
+    task: Task<'_>,
+    image: &Image,
+    mut request: ManageTierRequest,
+) -> Result<Vec<TierFinding>, Failure> {
+    let mut findings = Vec::new();
+    let Some(offsets) = image.topics().named(CONSUMER_OFFSETS) else { return Ok(findings) };
     for partition in (0..).take(offsets.partition_count()) {
-        let (action, topic) = (action::LIST_READERS, topic.map(str::to_owned));
-        let request = ManageTierRequest { action, topic, partition, ..Default::default() };
-        let listing = async {
+        request.partition = partition;
+        let asking = async {
             let response =
                 call_part(task.core, leader(task, offsets.id, partition)?, &request).await?;
             Failure::check(response.error_code).map(|()| response.findings)
         };
         let named =
             |why: Failure| Failure::new(why.code, format!("{CONSUMER_OFFSETS}-{partition}: {why}"));
-        groups.extend(listing.await.map_err(named)?);
+        findings.extend(asking.await.map_err(named)?);
     }
-    Ok(groups)
+    Ok(findings)
 }
 
 const OTHER_NAME: &str = "choose a new name with --as";

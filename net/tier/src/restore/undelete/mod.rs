@@ -38,6 +38,7 @@ use wire::msg::manage_tier::ManageTierRequest;
 use wire::primitives::Uuid;
 use wire::record::backup::{BackupTopic, RestoredTopic, phase};
 
+pub(crate) use self::from_disks::give_up as give_up_undelete;
 use super::apply::{abort_transactions, commit, leader, persist, until_published, validate};
 use super::losses::{self, Times};
 use super::partition::Log;
@@ -164,21 +165,6 @@ fn conclude(task: Task<'_>, outcome: Result<(), String>, what: &str) -> Result<(
 pub(crate) async fn purge_replicas(task: Task<'_>, topic: TopicId) -> Result<(), String> {
     let step = Undelete { source: topic, copy: topic, name: String::new() };
     commit(task, step.step(phase::PURGED, RestoredTopic::default())).await
-}
-
-/// Ends an undelete that has created its topic, and cannot finish.
-pub(crate) async fn give_up_undelete(
-    task: Task<'_>,
-    undelete: &Undelete,
-) -> Result<String, String> {
-    let what = format!("the rest of the undelete as topic {}, which stays as it is", undelete.name);
-    if task.request.is_dry_run {
-        return Ok(format!("Would give up {what}. Nothing was changed."));
-    }
-    end(task, undelete).await?;
-    task.core.is_sweep_due.set(true);
-    logging::info!("gave up {what}");
-    Ok(format!("Gave up {what}."))
 }
 
 /// Before a purge of `topic`: ends the undelete that needs its segments, which then creates no topic.
