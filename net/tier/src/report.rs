@@ -67,6 +67,22 @@ impl Report {
         }
     }
 
+    /// Adds the findings to the error of a job, whose client gets no report. A repetition may not find them again.
+    pub(super) fn with_findings(&self, error: String) -> String {
+        let findings = &self.0.borrow().findings;
+        if findings.is_empty() {
+            return error;
+        }
+        let (problems, notes): (Vec<_>, Vec<_>) = findings.iter().partition(|it| it.is_problem);
+        let all = operations::words::some(
+            problems.iter().chain(&notes).map(|it| format!("({})", it.message)),
+        );
+        format!(
+            "{}. A repetition may not report these findings again, which are also in the broker's log: {all}",
+            error.trim_end_matches('.')
+        )
+    }
+
     pub(super) fn topic(&self, topic: TierTopic) {
         self.0.borrow_mut().topics.push(topic);
     }

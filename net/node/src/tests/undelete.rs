@@ -382,7 +382,7 @@ fn a_restart_on_a_nearly_full_disk_removes_no_replica_that_an_undeleted_topic_ne
 
 #[test]
 fn an_undelete_ends_only_when_the_groups_have_their_offsets() {
-    let mut node = filled(&[]);
+    let mut node = filled(&["log.retention.ms=600000"]);
     delete_now(&node, "t");
     wait(&node, 1);
     let path = Path::new("/data/__consumer_offsets-0/partition.metadata");
@@ -395,7 +395,10 @@ fn an_undelete_ends_only_when_the_groups_have_their_offsets() {
     let intact =
         node.on_node(|rt| async move { rt.read_file(path, 100).await }).expect("it exists");
     restart_with(&mut node, b"version: 9\n".to_vec());
-    let unfinished = undelete(&node, "t", None);
+    let unlimited = ManageTierRequest { keeps_everything: true, ..request(action::UNDELETE, "t") };
+    let unfinished = trouble(&manage(&node, unlimited));
+    // The repetition no longer knows this.
+    assert!(unfinished.contains("it had retention.ms=600000"), "{unfinished}");
     assert!(unfinished.contains("groups do not have their offsets yet"), "{unfinished}");
     assert_eq!(read(&node, "t", 1).0, ErrorCode::NONE);
     assert_eq!(with_client(&node, async |it| delete(it, "t").await), ErrorCode::POLICY_VIOLATION);

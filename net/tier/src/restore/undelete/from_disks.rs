@@ -139,7 +139,8 @@ pub(crate) async fn give_up(
         );
         task.report.problem("open_transactions", text);
     }
-    end(task, undelete).await?;
+    task.report.log();
+    end(task, undelete).await.map_err(|why| task.report.with_findings(why))?;
     task.core.is_sweep_due.set(true);
     logging::info!("gave up {what}");
     Ok(format!("Gave up {what}."))

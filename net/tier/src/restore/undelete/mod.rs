@@ -155,8 +155,9 @@ async fn create(
 
 fn conclude(task: Task<'_>, outcome: Result<(), String>, what: &str) -> Result<(), String> {
     task.core.is_sweep_due.set(true);
-    outcome.map_err(|why| format!("the undelete is not finished, so repeat it: {why}"))?;
     task.report.log();
+    let unfinished = |why| format!("the undelete is not finished, so repeat it: {why}");
+    outcome.map_err(|why| task.report.with_findings(unfinished(why)))?;
     logging::info!("brought back {what}");
     Ok(())
 }
