@@ -146,13 +146,15 @@ async fn abort_before(
         let marker = EndTxnMarker { commit: false, coordinator_epoch, timestamp }
             .to_batch(BatchOptions { producer_id, producer_epoch, ..BatchOptions::default() });
         let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
-        let appended = log.append_as_leader(Slice::from_vec(marker), options).await;
-        let appended = appended.map_err(|error| Failure::from_error(&error))?;
         let text = format!(
             "{}: the transaction of producer {producer_id} from offset {first} on was open at the deletion, and \
              is aborted. If it was committed afterwards, only read_uncommitted consumers get its records here",
             log.name()
         );
+        // After a crash, nothing else would tell of it.
+        logging::warn!("{text}");
+        let appended = log.append_as_leader(Slice::from_vec(marker), options).await;
+        let appended = appended.map_err(|error| Failure::from_error(&error))?;
         report.problem("aborted_transaction", text);
         match select(pin!(log.acked(appended.end())), core.rt.sleep(COMMIT_TIMEOUT)).await {
             Either::Left((acked, _)) => acked.map_err(|error| Failure::from_error(&error))?,

@@ -147,6 +147,8 @@ async fn create(
     if !exists(&deleted::current_image(task).await?) {
         // The copy may have taken hours.
         readers::check(task.core, old, &undelete.name)?;
+        // A repetition after a crash no longer knows the old retention, for example.
+        task.report.log();
         commit(task, undelete.step(phase::UNDELETE_CREATED, new.clone())).await?;
     }
     task.report.note_change();
