@@ -186,7 +186,7 @@ impl Stage<'_> {
                 _ => return Err(Miss::Wrong(what)),
             }
         }
-        // What has come back must stay.
+        // A record that the broker has served after the undelete must not be missing in a later check.
         all.records.keys().for_each(|index| self.ledger.records[*index].may_be_cut = false);
         match all.gap {
             Some((at, code)) if loss.is_none() => Err(format!("{place}: {code} at {at}").into()),
